@@ -21,6 +21,7 @@ use listener::Account;
 use starling::wire::Condition;
 use starling::{Bucket, ErrorKind, Find, Found, Key};
 use views::bytes::JsonBytes;
+use views::members::Members;
 use views::record::RecordForm;
 
 #[derive(Debug, Default, Serialize, Deserialize, IntoParams)]
@@ -44,6 +45,8 @@ pub(crate) struct FindOptions {
     /// The only partition key to search. Equal values then come in the order of their sort keys.
     /// Anything but equality needs an index with `within_partition_key`.
     pub(crate) within: Option<String>,
+    /// Whether `from` and `to` compare as text although they are numbers, as for postal codes.
+    pub(crate) as_text: Option<bool>,
     /// The encoding of `value`, `prefix`, `from`, `to` and `within`.
     pub(crate) encoding: Option<Encoding>,
     /// Whether the greatest values come first.
@@ -173,10 +176,14 @@ impl FindOptions {
     }
 
     fn find(&self, bucket: &Bucket) -> Result<Find<Found<starling::State>>, Problem> {
-        let members: Vec<serde_json::Value> =
-            serde_json::from_str(self.members.as_deref().unwrap_or("[]")).map_err(|error| {
-                Problem::bad_request(format_args!("members is not a JSON array: {error}"))
-            })?;
+        let Members(members) =
+            self.members
+                .as_deref()
+                .unwrap_or("[]")
+                .parse()
+                .map_err(|error| {
+                    Problem::bad_request(format_args!("members is not a JSON array: {error}"))
+                })?;
         let find = match &self.within {
             Some(key) => {
                 bucket.find_within(self.encoding.unwrap_or_default().decode(key)?, &self.field)
@@ -186,6 +193,9 @@ impl FindOptions {
         let mut find = (members.iter().fold(find, Find::eq))
             .matching(self.condition()?)
             .resume(self.cursor.as_deref().unwrap_or_default());
+        if self.as_text == Some(true) {
+            find = find.as_text();
+        }
         if self.descending == Some(true) {
             find = find.descending();
         }

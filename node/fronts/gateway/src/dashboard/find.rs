@@ -19,6 +19,7 @@ pub(super) struct Search {
     prefix: String,
     from: String,
     to: String,
+    as_text: String,
     within: String,
 }
 
@@ -50,6 +51,10 @@ pub(super) async fn form(gateway: &Gateway, bucket: &str, search: &Search) -> Op
             label { "Or from" input name="from" size="12" value=(search.from); }
             label { "To (excluded)" input name="to" size="12" value=(search.to); }
             label { "Within partition key" input name="within" size="12" value=(search.within); }
+            label {
+                "Digits as text"
+                input type="checkbox" name="as_text" value="true" checked[!search.as_text.is_empty()];
+            }
             button { "Find by field" }
         }
     })
@@ -70,6 +75,7 @@ pub(super) async fn hits(
         from: filled(&search.from),
         to: filled(&search.to),
         within: filled(&search.within),
+        as_text: filled(&search.as_text).map(|_| true),
         cursor: cursor.map(str::to_owned),
         limit: Some(PAGE),
         ..FindOptions::default()

@@ -12,6 +12,7 @@ use crate::record_options::{RecordOptions, plain_record};
 use crate::terminal::Content;
 use starling::wire::{Condition, FieldPath, MAX_CANDIDATES};
 use starling::{ErrorKind, Find, Found, MapState, State};
+use views::members::Members;
 
 /// The options of `find`.
 #[derive(Debug, Clone, Args)]
@@ -32,8 +33,11 @@ pub struct FindOptions {
     /// Stop before this value.
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     to: Option<String>,
+    /// Compare --from and --to as text although they are numbers, as for postal codes.
+    #[arg(long, conflicts_with_all = ["value", "prefix"])]
+    as_text: bool,
     /// The values of the first members of a compound index, such as '["billing", null]'.
-    #[arg(long, value_name = "JSON", value_parser = parse_members)]
+    #[arg(long, value_name = "JSON")]
     members: Option<Members>,
     /// Only maps with this partition key, from its owners. Equal values come in the order of their
     /// sort keys. Anything but equality needs an index with --within-partition-key.
@@ -56,12 +60,6 @@ pub struct FindOptions {
     r: Option<u8>,
     #[command(flatten)]
     records: RecordOptions,
-}
-
-type Members = Box<[serde_json::Value]>;
-
-fn parse_members(json: &str) -> serde_json::Result<Members> {
-    serde_json::from_str(json)
 }
 
 impl FindOptions {
@@ -125,8 +123,15 @@ impl FindOptions {
             Some(partition_key) => bucket.find_within(partition_key, &field),
             None => bucket.find(&field),
         };
-        let find = self.members.iter().flatten().fold(find, Find::eq);
+        let find = self
+            .members
+            .iter()
+            .flat_map(|members| &members.0)
+            .fold(find, Find::eq);
         let mut find = find.matching(self.condition());
+        if self.as_text {
+            find = find.as_text();
+        }
         if self.descending {
             find = find.descending();
         }
