@@ -24,6 +24,10 @@ async fn commands_create_search_list_and_drop_indexes() -> anyhow::Result<()> {
         ("index create users a..b", 64, "not a valid field path"),
         ("find users name Ada", 1, "index"),
         ("find users age --prefix 3", 1, ""),
+        ("find users age --from 9 --to 2", 1, "swap the bounds"),
+        ("find users age --from 9 --as-text", 1, "no index of text"),
+        ("find users home.city --from 9 --to 100", 1, "--as-text"),
+        ("find users home.city --from 10 --as-text", 0, "Parma"),
         ("find users age 36 --from 3", 64, "--from"),
         ("find users age --cursor nonsense", 1, "cursor"),
         ("index drop users age", 0, "is dropped"),
@@ -72,7 +76,6 @@ async fn check_conditions(cluster: &Cluster) -> anyhow::Result<()> {
         ("age --to 100 --descending", "ada bob"),
         ("age --from 9 --to 100 -r 3", "bob ada"),
         ("age --from -5 --to 10", "bob"),
-        ("age --from 100 --to 9", ""),
     ] {
         let hits = found(cluster, &format!("users {condition}")).await?;
         ensure!(hits == keys, "{condition}: {hits}");
@@ -93,6 +96,11 @@ async fn check_compound_index(cluster: &Cluster) -> anyhow::Result<()> {
         ),
         ("bob", r#"{"to": "Rome", "on": "2027-01-04"}"#),
         ("eve", r#"{"on": "2027-01-05"}"#),
+        ("big", r#"{"to": 100000000000000000007}"#),
+        (
+            "round",
+            r#"{"to": [1.50,{"a":1,"b":100000000000000000007}]}"#,
+        ),
     ] {
         users.map(key).register("trip").set(trip).await?;
     }
@@ -114,6 +122,11 @@ async fn check_compound_index(cluster: &Cluster) -> anyhow::Result<()> {
         ("Rome --descending", "bob ada"),
         (r#"--members '["Rome"]' --to 2027-01-04"#, "ada"),
         ("--members '[null]'", "eve"),
+        ("--members '[100000000000000000007]'", "big"),
+        (
+            r#"--members '[[1.50, {"b": 100000000000000000007, "a": 1}]]'"#,
+            "round",
+        ),
     ] {
         let hits = found(cluster, &format!("users trips {condition}")).await?;
         ensure!(hits == keys, "{condition}: {hits}");

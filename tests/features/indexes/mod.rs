@@ -1,6 +1,8 @@
 //! Finds documents by a field.
 
 mod commands;
+mod exactness;
+mod odd_types;
 mod screens;
 mod types;
 mod within;

@@ -1,291 +1,184 @@
-//! A typed find returns the documents that the same comparison selects in Rust, or is refused.
+//! The refusals of typed finds name their cause, and similar finds that are right still work.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
-use std::net::{IpAddr, Ipv4Addr};
-use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
 
-use anyhow::{bail, ensure};
-use chrono::{DateTime, FixedOffset, NaiveDate, TimeDelta, Utc};
-use fastrand::Rng;
-use futures_util::future::try_join_all;
-use rust_decimal::Decimal;
-use serde::de::DeserializeOwned;
+use anyhow::ensure;
+use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use time::OffsetDateTime;
 use uuid::Uuid;
 
-use starling::ValueOrder::{Decimals, Numbers, Text, Times};
+use super::odd_types::{Status, Time};
+use starling::ValueOrder::{Numbers, Text, Times};
 use starling::field::{Max, Set, Whole};
-use starling::{
-    Client, Document, ErrorKind, Find, IndexDefinition, IndexedValue, Kind, ValueOrder,
-};
+use starling::{Client, Document, Documents, ErrorKind, Find, Kind};
 use starling_tests::cluster::{Cluster, Options};
-
-/// The same value as a field, and as the member of a register.
-#[derive(Serialize, Deserialize)]
-struct Row<V> {
-    value: Option<V>,
-    parts: Option<Whole<BTreeMap<String, V>>>,
-}
-
-impl<V> Default for Row<V> {
-    fn default() -> Self {
-        Self {
-            value: None,
-            parts: None,
-        }
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, PartialOrd, Serialize, Deserialize)]
-enum Status {
-    Open,
-    Closed,
-    Waiting(u8),
-}
-
-#[derive(Debug, Clone, PartialEq, PartialOrd, Serialize, Deserialize)]
-enum Price {
-    Fixed(Decimal),
-}
-
-#[derive(Debug, Clone, PartialEq, PartialOrd, Serialize, Deserialize)]
-struct Newtype<T>(T);
-
-/// The orders in which equality must work, and those in which ranges must work.
-type Required<'a> = [&'a [ValueOrder]; 2];
-
-const TIMES: Required<'_> = [&[Times], &[Times]];
-const UNIQUE_TIMES: Required<'_> = [&[Text, Times], &[Times]];
-const EQUALITY: Required<'_> = [&[Text], &[]];
-
-/// Runs finds in every order, by the field and by the member, and compares them with Rust.
-async fn check<V>(
-    client: &Client,
-    required: Required<'_>,
-    draw: fn(&mut Rng) -> V,
-) -> anyhow::Result<()>
-where
-    V: Serialize + DeserializeOwned + PartialOrd + Clone + Debug + Send + Sync + 'static,
-{
-    let seed = fastrand::u64(..);
-    let (mut random, bucket) = (Rng::with_seed(seed), format!("seed-{seed}"));
-    client.create_bucket(&bucket).kind(Kind::Map).await?;
-    let rows = client.documents::<Row<V>>(&bucket);
-    let values = Vec::from_iter((0..12).map(|_| draw(&mut random)));
-    try_join_all(values.iter().enumerate().map(|(key, value)| {
-        let parts = Some(Whole([("value".to_owned(), value.clone())].into()));
-        let value = Some(value.clone());
-        rows.create(key.to_string(), Row { value, parts })
-            .into_future()
-    }))
-    .await?;
-    for &order in ValueOrder::ALL {
-        // Indexes of text and numbers are plain ones, as 0.5.0 has built them.
-        let plain = IndexDefinition::new(None, "value".parse()?, IndexedValue::Whole(order));
-        client.define_index(&bucket, plain).await?;
-        client
-            .create_index(&bucket, "parts")
-            .member("value", order)
-            .await?;
-        for (step, name) in ["value", "parts"].into_iter().cycle().take(24).enumerate() {
-            let equal = values[random.usize(..values.len())].clone();
-            let [from, to] = [(); 2].map(|()| match random.u8(..3) {
-                0 => Bound::Included(draw(&mut random)),
-                1 => Bound::Excluded(draw(&mut random)),
-                _ => Bound::Unbounded,
-            });
-            let is_range = step >= 8;
-            let (find, range) = match is_range {
-                true => (
-                    rows.find(name).range((from.clone(), to.clone())),
-                    (from, to),
-                ),
-                false => (
-                    rows.find(name).eq(&equal),
-                    (Bound::Included(equal.clone()), Bound::Included(equal)),
-                ),
-            };
-            let case = format!("seed {seed}: {range:?} by {name} in {order}, among {values:?}");
-            let expected = (0..values.len()).filter(|&key| range.contains(&values[key]));
-            // Within a register, only the orders of numbers and times are promised for ranges.
-            let is_required = required[usize::from(is_range)].contains(&order)
-                && !(is_range && order == Text && name == "parts");
-            match keys(find).await {
-                Ok(found) => ensure!(found == expected.collect(), "{case}: {found:?}"),
-                Err(error) if error.kind() == ErrorKind::BadRequest && !is_required => {
-                    ensure!(error.to_string().contains(name), "{case}: {error}");
-                }
-                Err(error) => bail!("{case}: {error}"),
-            }
-        }
-        client.drop_index(&bucket, "value").await?;
-        client.drop_index(&bucket, "parts").await?;
-    }
-    Ok(())
-}
-
-async fn keys<T: 'static>(find: Find<Document<T>>) -> Result<BTreeSet<usize>, starling::Error> {
-    let hits = find.timeout(Duration::from_secs(60)).collect().await?;
-    Ok(hits
-        .iter()
-        .filter_map(|hit| hit.key.partition_text()?.parse().ok())
-        .collect())
-}
-
-/// Draws from few instants around two midnights, so that values are often equal or close.
-fn instant(random: &mut Rng) -> DateTime<Utc> {
-    let nanoseconds = [0, 1, 250_000_000, -1][random.usize(..4)];
-    DateTime::UNIX_EPOCH
-        + TimeDelta::days(random.i64(20_000..20_002))
-        + TimeDelta::nanoseconds(nanoseconds)
-}
-
-fn with_offset(random: &mut Rng) -> DateTime<FixedOffset> {
-    let offset = FixedOffset::east_opt(random.i32(-1..2) * 19_800).expect("less than a day");
-    instant(random).with_timezone(&offset)
-}
-
-fn date(random: &mut Rng) -> NaiveDate {
-    instant(random).date_naive()
-}
-
-/// Draws amounts with trailing zeros, and with differences that an `f64` loses.
-fn money(random: &mut Rng) -> Decimal {
-    let amount = Decimal::new([-950, 900, 1_000][random.usize(..3)], 2);
-    match random.u8(..3) {
-        0 => amount.normalize(),
-        1 => amount + Decimal::new(random.i64(-1..2), 22),
-        _ => amount,
-    }
-}
-
-fn status(random: &mut Rng) -> Status {
-    [Status::Open, Status::Closed, Status::Waiting(9)][random.usize(..3)].clone()
-}
-
-async fn one_node() -> anyhow::Result<(Cluster, Client)> {
-    let cluster = Cluster::start(Options {
-        nodes: 1,
-        ..Options::default()
-    })
-    .await?;
-    let client = cluster.client().await?;
-    Ok((cluster, client))
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn finds_of_times_are_exact_or_refused() -> anyhow::Result<()> {
-    let (cluster, client) = one_node().await?;
-    let sortable = [&[Text, Times][..]; 2];
-    tokio::try_join!(
-        check(&client, UNIQUE_TIMES, |random| Newtype(instant(random))),
-        check(&client, TIMES, |random| Whole(with_offset(random))),
-        check(&client, sortable, |random| instant(random).naive_utc()),
-        check(&client, UNIQUE_TIMES, |random| {
-            [date(random), date(random), NaiveDate::MIN, NaiveDate::MAX][random.usize(..4)]
-        }),
-        check(&client, UNIQUE_TIMES, |random| SystemTime::from(instant(
-            random
-        ))),
-        check(&client, TIMES, |random| {
-            let offset = time::UtcOffset::from_whole_seconds(random.i32(-1..2) * 19_800);
-            let instant = time::OffsetDateTime::from(SystemTime::from(instant(random)));
-            instant.to_offset(offset.expect("less than a day"))
-        }),
-    )?;
-    cluster.finish()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn finds_of_money_and_other_types_are_exact_or_refused() -> anyhow::Result<()> {
-    let (cluster, client) = one_node().await?;
-    tokio::try_join!(
-        check(&client, [&[Decimals]; 2], |random| Whole(money(random))),
-        check(&client, [&[]; 2], |random| Price::Fixed(money(random))),
-        check(&client, [&[Text, Numbers], &[Numbers]], |random| f64::from(
-            random.i8(-4..30)
-        ) / 2.0),
-        check(&client, [&[Text]; 2], |random| Uuid::from_u128(
-            random.u128(8..18) << 124
-        )),
-        check(&client, EQUALITY, |random| IpAddr::from(Ipv4Addr::new(
-            10,
-            0,
-            0,
-            random.u8(8..12)
-        ))),
-        check(&client, EQUALITY, |random| Whole(status(random))),
-    )?;
-    cluster.finish()
-}
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Profile {
     best: Max,
     tags: Option<Vec<String>>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    aliases: Vec<String>,
     first_name: String,
     score: f64,
     hosts: Set<Ipv4Addr>,
     #[serde(with = "chrono::serde::ts_seconds")]
     seen: DateTime<Utc>,
+    zips: BTreeMap<u8, String>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Ticket {
+    queue: Option<Whole<Queue>>,
+    extra: Whole<Value>,
+    #[serde(with = "time::serde::rfc3339::option")]
+    closed: Option<OffsetDateTime>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Queue {
+    team: String,
+    status: Status,
+    /// RFC 3339.
+    opened: String,
+    /// No find can make up a value for this member.
+    shift: Time,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fields_are_judged_by_their_types() -> anyhow::Result<()> {
-    let (cluster, _) = one_node().await?;
-    let notices = Arc::new(Mutex::new(Vec::new()));
-    let noted = Arc::clone(&notices);
-    let builder = Client::builder_of_url(&cluster.url())?;
-    let client = builder
-        .on_notice(move |notice| noted.lock().unwrap().push(notice.to_string()))
-        .connect()
-        .await?;
+async fn fields_and_members_are_judged_by_their_types() -> anyhow::Result<()> {
+    let cluster = Cluster::start(Options {
+        nodes: 1,
+        ..Options::default()
+    })
+    .await?;
+    let client = cluster.client().await?;
+    check_fields(&client).await?;
+    check_members(&client).await?;
+    cluster.finish()
+}
+
+async fn check_fields(client: &Client) -> anyhow::Result<()> {
     client.create_bucket("profiles").kind(Kind::Map).await?;
-    let profiles = client.documents::<Profile>("profiles");
-    profiles.edit("1", |profile| profile.score = 5.0).await?;
     for field in [
         "best",
         "tags",
-        "aliases",
         "first_name",
         "score",
         "hosts",
-        "seen",
+        "zips.1",
         "other",
     ] {
         client.create_index("profiles", field).await?;
     }
-    ensure!(keys(profiles.find("score").eq(5)).await? == [1].into());
-    for (find, cause) in [
-        (profiles.find("best").eq(1), "`best` is a max"),
-        (profiles.find("tags").eq("new"), "use a `Set`"),
-        (profiles.find("aliases").eq("ada"), "use a `Set`"),
-        (profiles.find("first_name").eq("Ada"), "`firstName`"),
+    client.create_index("profiles", "seen").numbers().await?;
+    let profiles = client.documents::<Profile>("profiles");
+    let profile = Profile {
+        score: 5.0,
+        hosts: [Ipv4Addr::LOCALHOST].into_iter().collect(),
+        zips: [(1, "10115".to_owned())].into(),
+        ..Profile::default()
+    };
+    profiles.create("1", profile).await?;
+    let find = |name| profiles.find(name);
+    let found = [
+        find("score").eq(5),
+        find("hosts").eq("127.0.0.1"),
+        find("seen").range(..1),
+        find("zips.1").range("10000".."2"),
+    ];
+    let refused = [
+        (find("best").eq(1), "`best` is a max"),
+        (find("tags").eq("new"), "use a `Set`"),
+        (find("tags").prefix("new"), "use a `Set`"),
+        (find("first_name").eq("Ada"), "`firstName`"),
+        (find("other").eq(1), "`other` is not in its struct"),
         (
-            profiles.find("hosts").range("10.0.0.2".."10.0.0.11"),
+            find("hosts").range("10.0.0.2".."10.0.0.11"),
             "no stored order",
         ),
-        (
-            profiles.find("seen").eq(DateTime::UNIX_EPOCH),
-            "stored as a number",
-        ),
-    ] {
-        let error = keys(find).await.unwrap_err();
-        ensure!(error.to_string().contains(cause), "{error}");
+        (find("hosts").descending(), "no stored order"),
+        (find("seen").eq(DateTime::UNIX_EPOCH), "search for a number"),
+        (find("zips.1").range(10_000..), "index of numbers"),
+    ];
+    ensure!(find("hosts").count(9).await? == 1);
+    check(found, refused).await
+}
+
+async fn check_members(client: &Client) -> anyhow::Result<()> {
+    client.create_bucket("tickets").kind(Kind::Map).await?;
+    let queue = |name| client.create_index("tickets", "queue").named(name);
+    let inbox = queue("inbox").member("team", Text).member("status", Text);
+    inbox.member("opened", Times).await?;
+    queue("misspelt").member("teem", Text).await?;
+    client
+        .create_index("tickets", "extra")
+        .member("rank", Numbers)
+        .await?;
+    client.create_index("tickets", "closed").times().await?;
+    ensure!(Documents::<Ticket>::check().is_empty());
+    let tickets = client.documents::<Ticket>("tickets");
+    let close = |ticket: &mut Ticket| {
+        ticket.closed = Some(OffsetDateTime::UNIX_EPOCH);
+        ticket.extra = Whole(json!({ "rank": 3 }));
+        ticket.queue = Some(Whole(Queue {
+            team: "billing".to_owned(),
+            status: Status::Open,
+            opened: "1970-01-01T00:30:00+01:00".to_owned(),
+            shift: Time(9, 30),
+        }));
+    };
+    tickets.edit("1", close).await?;
+    let inbox = || tickets.find("inbox");
+    let open = || inbox().eq("billing").eq(Status::Open);
+    let found = [
+        inbox().eq("billing"),
+        open().descending(),
+        open().range(..DateTime::UNIX_EPOCH),
+        open().eq("1969-12-31T23:30:00Z"),
+        tickets.find("extra").range(2..),
+        tickets.find("closed").eq(OffsetDateTime::UNIX_EPOCH),
+    ];
+    let refused = [
+        (inbox().eq(Status::Open).eq("billing"), "in their order"),
+        (inbox().eq(true), "in their order"),
+        (inbox().eq(Uuid::nil()), "in their order"),
+        (inbox().eq(None::<String>), "in their order"),
+        (inbox().range(DateTime::UNIX_EPOCH..), "`queue.team`"),
+        (inbox().eq("billing").descending(), "`queue.status`"),
+        (tickets.find("misspelt").eq(None::<String>), "`team`"),
+    ];
+    check(found, refused).await?;
+    tickets.update("1", |ticket| ticket.closed = None).await?;
+    ensure!(tickets.find("closed").count(9).await? == 0);
+    Ok(())
+}
+
+/// Expects one hit from each of the first finds, and a refusal with its text from the others.
+async fn check<T: 'static>(
+    found: impl IntoIterator<Item = Find<Document<T>>>,
+    refused: impl IntoIterator<Item = (Find<Document<T>>, &str)>,
+) -> anyhow::Result<()> {
+    for find in found {
+        let case = format!("{find:?}");
+        let hits = find.timeout(Duration::from_secs(60)).collect().await;
+        ensure!(
+            hits.as_ref().is_ok_and(|hits| hits.len() == 1),
+            "{case}: {:?}",
+            hits.err()
+        );
     }
-    for _ in 0..2 {
-        ensure!(keys(profiles.find("other").eq(1)).await?.is_empty());
+    for (find, cause) in refused {
+        let case = format!("{find:?}");
+        let error = find.timeout(Duration::from_secs(60)).first().await.err();
+        let is_expected = error.as_ref().is_some_and(|error| {
+            error.kind() == ErrorKind::BadRequest && error.to_string().contains(cause)
+        });
+        ensure!(is_expected, "{case}: {error:?}");
     }
-    let notices = notices.lock().unwrap().clone();
-    ensure!(
-        notices.len() == 1 && notices[0].contains("`other`"),
-        "{notices:?}"
-    );
-    cluster.finish()
+    Ok(())
 }

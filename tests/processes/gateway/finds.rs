@@ -43,6 +43,7 @@ async fn an_index_finds_values_ranges_and_prefixes_until_it_is_dropped() -> anyh
         ("address.city&value=", json!(["cy"])),
         ("address.city&prefix=Par", json!(["ada", "bob"])),
         ("address.city&prefix=5061726d&encoding=hex", json!(["bob"])),
+        ("address.city&from=1&as_text=true", json!(["ada", "bob"])),
         ("age&from=9&to=100", json!(["bob", "ada"])),
         ("age&from=10&r=1", json!(["ada", "cy"])),
         ("age", json!(["bob", "ada", "cy"])),
@@ -95,6 +96,11 @@ async fn a_compound_index_finds_and_counts_by_members() -> anyhow::Result<()> {
     .await?;
     ensure!(keys_in(&later, "entries") == json!(["bob"]));
     ensure!(api.get("b/find?field=inbox&value=a&count=9").await?["count"] == 2);
+    put(&api, "cy", "queue", r#"{"team": 100000000000000000007}"#).await?;
+    let exact = pages(&api, "field=inbox&members=[100000000000000000007]").await?;
+    ensure!(keys_in(&exact, "entries") == json!(["cy"]));
+    api.send("GET b/find?field=inbox&from=9&to=100", &[], "", 400)
+        .await?;
     api.send("GET b/find?field=inbox&members=a", &[], "", 400)
         .await?;
     api.send("PUT b/indexes/none", &[], r#"{"members": []}"#, 400)
@@ -145,6 +151,7 @@ async fn wrong_requests_and_users_without_the_right_are_refused() -> anyhow::Res
         ("GET b/find?field=age&value=1&to=2", "", 400),
         ("GET b/find?field=age&value=old", "", 400),
         ("GET b/find?field=age&prefix=1", "", 400),
+        ("GET b/find?field=age&from=9&to=2", "", 400),
         ("GET b/find?field=age&limit=0", "", 400),
         ("GET b/find?field=age&cursor=damaged", "", 400),
         ("GET b/find?field=age&scope=each", "", 400),
