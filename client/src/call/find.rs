@@ -1,7 +1,7 @@
 //! Collects the candidates of a find from all nodes of the client's region.
 //!
 //! The call ends as soon as the replies suffice. So a node that is down or slow needs no hedge, and
-//! uses up no retry budget.
+//! uses up no retry budget. The reply of a stale node counts once the first pause has passed.
 //!
 //! A find within a partition key asks [r of its owners](super::find_within), and all of them once
 //! those cannot suffice.
@@ -24,7 +24,7 @@ use crate::admission::CallPermit;
 use crate::error::{Error, ErrorKind};
 use ring::{NodeId, NodeRole};
 use wire::call::{AttemptTiming, StopReason};
-use wire::{FailureCode, FindRound, Outcome, Request, Response};
+use wire::{FailureCode, FindResponse, FindRound, Outcome, Request, Response};
 
 impl ClientCore {
     pub(super) async fn collect_candidates(
@@ -76,14 +76,7 @@ impl ClientCore {
                 match reply {
                     Ok(Response::Candidates(reply)) => {
                         if let Some(united) = round.handle_reply(node, *reply) {
-                            let response = Response::Candidates(Box::new(united));
-                            let attempts = attempts.load(Ordering::Relaxed);
-                            return Ok(CallReply {
-                                node,
-                                response,
-                                others_not_applied: true,
-                                attempts,
-                            });
+                            return Ok(reply_of(node, united, attempts));
                         }
                     }
                     Ok(_) => return Err(Error::unexpected(node, Outcome::NotApplied)),
@@ -103,6 +96,12 @@ impl ClientCore {
                 if first_owners.take_if(are_too_few).is_some() {
                     continue 'asking;
                 }
+                if round.has_stale_reply() && awaited.iter().all(|&node| self.is_in_trouble(node)) {
+                    break;
+                }
+            }
+            if let Some((node, united)) = round.accept_stale() {
+                return Ok(reply_of(node, united, attempts));
             }
             permit.take_if(|_| awaited.iter().all(|&node| self.is_in_trouble(node)));
             if awaited.is_empty() || pause == LONGEST_PAUSE {
@@ -188,6 +187,15 @@ impl ClientCore {
             names(missing)
         );
         Error::local(ErrorKind::Unavailable, message)
+    }
+}
+
+fn reply_of(node: NodeId, united: FindResponse, attempts: &AtomicU32) -> CallReply {
+    CallReply {
+        node,
+        response: Response::Candidates(Box::new(united)),
+        others_not_applied: true,
+        attempts: attempts.load(Ordering::Relaxed),
     }
 }
 

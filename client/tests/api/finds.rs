@@ -25,7 +25,11 @@ fn no_candidates(_: &Request) -> Action {
         r: 2,
         definition: None,
     };
-    Action::Reply(Response::Candidates(Box::new(FindResponse { basis, page })))
+    Action::Reply(Response::Candidates(Box::new(FindResponse {
+        basis,
+        page,
+        is_stale: false,
+    })))
 }
 
 fn as_0_6_0(request: &Request) -> Action {

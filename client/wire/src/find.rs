@@ -101,6 +101,10 @@ pub struct FindResponse {
     pub basis: FindBasis,
     /// The candidates.
     pub page: CandidatePage,
+    /// Whether the node misses writes, because its disk is full or it lags. Many of its candidates
+    /// may then be outdated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stale: bool,
 }
 
 /// Replies count towards one quorum only if they have the same basis.

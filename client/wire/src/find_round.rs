@@ -1,4 +1,7 @@
 //! Collects the replies of nodes to one request, until every searched partition has r owners.
+//!
+//! Any r owners name all hits, but each outdated candidate costs a read. So the replies of
+//! [stale](FindResponse::is_stale) nodes count only once the caller stops waiting for others.
 
 use std::collections::BTreeMap;
 
@@ -23,11 +26,36 @@ impl FindRound {
         }
     }
 
-    /// Adds a reply. If the replies suffice, ends the round and returns their united candidates.
+    /// Adds a reply. If the replies of healthy nodes suffice, ends the round and returns their
+    /// united candidates.
     pub fn handle_reply(&mut self, node: NodeId, reply: FindResponse) -> Option<FindResponse> {
         let basis = reply.basis.clone();
         self.replies.insert(node, reply);
-        let is_counted = |reply: &FindResponse| count_together(&reply.basis, &basis);
+        self.end(basis, |reply| !reply.is_stale)
+    }
+
+    /// Returns whether a stale node has replied.
+    #[must_use]
+    pub fn has_stale_reply(&self) -> bool {
+        self.replies.values().any(|reply| reply.is_stale)
+    }
+
+    /// Ends the round if the replies suffice together with those of stale nodes. Also returns one
+    /// of these nodes.
+    pub fn accept_stale(&mut self) -> Option<(NodeId, FindResponse)> {
+        let stale = self.replies.iter().filter(|(_, reply)| reply.is_stale);
+        let stale = Vec::from_iter(stale.map(|(&node, reply)| (node, reply.basis.clone())));
+        let end = |(node, basis)| Some((node, self.end(basis, |_| true)?));
+        stale.into_iter().find_map(end)
+    }
+
+    fn end(
+        &mut self,
+        basis: FindBasis,
+        is_wanted: fn(&FindResponse) -> bool,
+    ) -> Option<FindResponse> {
+        let is_counted =
+            |reply: &FindResponse| is_wanted(reply) && count_together(&reply.basis, &basis);
         let counted: Vec<_> = self
             .replies
             .values()
@@ -57,7 +85,11 @@ impl FindRound {
         {
             page.unite(reply.page);
         }
-        Some(FindResponse { basis, page })
+        Some(FindResponse {
+            basis,
+            page,
+            is_stale: false,
+        })
     }
 
     /// Returns whether a new reply of a node could help to end the round.
@@ -65,7 +97,7 @@ impl FindRound {
     pub fn needs_reply(&self, node: NodeId) -> bool {
         self.replies
             .get(&node)
-            .is_none_or(|FindResponse { basis, page }| {
+            .is_none_or(|FindResponse { basis, page, .. }| {
                 page.is_building
                     || page.is_catching_up
                     // The node may be about to switch to the layout in which it owns the key.
@@ -74,13 +106,15 @@ impl FindRound {
             })
     }
 
-    /// Returns how many more owners must answer a find within a partition key. `r` counts until a
+    /// Returns how many more healthy owners must answer a find within a partition key. `r` counts until a
     /// reply names the find's r.
     #[must_use]
     pub fn missing_owners(&self, r: usize) -> usize {
         let missing_beside = |FindResponse { basis, .. }: &FindResponse| {
             let owners = self.replies.values().filter(|reply| {
-                count_together(&reply.basis, basis) && !reply.page.partitions.is_empty()
+                count_together(&reply.basis, basis)
+                    && !reply.page.partitions.is_empty()
+                    && !reply.is_stale
             });
             usize::from(basis.r).saturating_sub(owners.count())
         };
@@ -120,7 +154,32 @@ mod tests {
             r: 2,
             definition: None,
         };
-        FindResponse { basis, page }
+        FindResponse {
+            basis,
+            page,
+            is_stale: false,
+        }
+    }
+
+    #[test]
+    fn the_candidates_of_a_stale_owner_count_only_if_the_others_do_not_suffice() {
+        let mut stale = reply(1, &[0, 1]);
+        stale.is_stale = true;
+        stale.page.candidates.push(crate::Candidate {
+            position: b"old".to_vec().into(),
+            key: "k".into(),
+        });
+        let begun = || {
+            let mut round = FindRound::default();
+            assert_eq!(round.handle_reply(NodeId(1), stale.clone()), None);
+            assert_eq!(round.accept_stale(), None);
+            assert_eq!(round.handle_reply(NodeId(2), reply(1, &[0, 1])), None);
+            round
+        };
+        let healthy = begun().handle_reply(NodeId(3), reply(1, &[0, 1])).unwrap();
+        assert_eq!(healthy.page.candidates, []);
+        let (_, all) = begun().accept_stale().unwrap();
+        assert_eq!(all.page.candidates, stale.page.candidates);
     }
 
     #[test]

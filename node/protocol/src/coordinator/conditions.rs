@@ -1,6 +1,7 @@
 //! Updates the coordinator's view of the health of its peers and of this node.
 
 use super::{Coordinator, PeerHealth};
+use common::time::Time;
 use ring::NodeId;
 
 impl Coordinator {
@@ -43,6 +44,11 @@ impl Coordinator {
             self.interrupt_polls();
         }
         self.peers.lags_here = lags;
+    }
+
+    /// Returns whether this node's replicas fall behind, because they lag or the disk is full.
+    pub(crate) fn misses_writes(&self, now: Time) -> bool {
+        self.lags() || self.full_disks.at(now).contains(self.node)
     }
 
     /// Returns whether the peers agree that this node lags.

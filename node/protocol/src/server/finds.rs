@@ -69,7 +69,11 @@ impl<C: Client, P> Server<C, P> {
             return;
         };
         let response = match result {
-            Ok(page) => Response::Candidates(Box::new(FindResponse { basis, page })),
+            Ok(page) => Response::Candidates(Box::new(FindResponse {
+                basis,
+                page,
+                is_stale: self.coordinator.misses_writes(now),
+            })),
             Err(refusal) => Response::Failed(failure::find_refused(refusal)),
         };
         self.respond(now, waiter, RequestKind::Read, response);

@@ -393,6 +393,7 @@ impl Simulation {
             Some(Response::Candidates(reply)) => find
                 .round
                 .handle_reply(self.nodes[node].id, *reply)
+                .or_else(|| Some(find.round.accept_stale()?.1))
                 .map(|found| {
                     find.request.cursor = found.page.next.map(|from| FindCursor {
                         index: found.basis.index,

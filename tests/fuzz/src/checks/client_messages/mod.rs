@@ -107,6 +107,7 @@ impl Server {
                 .respond(&format, self.cluster.operate(HERE, operation)),
             Accepted::Find(find) => Response::Candidates(Box::new(wire::FindResponse {
                 basis: find.basis,
+                is_stale: false,
                 page: self.cluster.search(HERE, find.search).ok()?,
             })),
             Accepted::Knock(_) => return None,
