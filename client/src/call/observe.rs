@@ -157,6 +157,7 @@ impl Drop for ReportedCall<'_> {
 fn name(request: &Request) -> &'static str {
     match request {
         Request::Read(read) => name_of_read(read),
+        Request::ReadMany(_) => "read_many",
         Request::Scan(_) => "scan",
         Request::Keys(_) | Request::Leases(_) => "keys",
         Request::Strong(strong) => strong.action.name(),

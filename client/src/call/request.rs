@@ -33,6 +33,7 @@ pub(super) fn may_follow_zone(request: &Request, map: &ClusterMap, default_w: Op
 fn as_read(request: &Request) -> Option<&ReadRequest> {
     match request {
         Request::Read(read) => Some(read),
+        Request::ReadMany(many) => Some(&many.first),
         Request::InSession(session) => match &session.work {
             SessionWork::Read(read) => Some(read),
             SessionWork::Write(_) | SessionWork::Scan(_) => None,
@@ -52,6 +53,7 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
     use Location::{PartitionKey, RingPartition};
     let location = match request {
         Request::Read(read) => PartitionKey(&read.key.partition),
+        Request::ReadMany(many) => PartitionKey(&many.first.key.partition),
         Request::Scan(scan) => PartitionKey(&scan.partition),
         Request::Keys(keys) | Request::Leases(keys) => RingPartition(keys.ring_partition),
         Request::Restore(restore) => PartitionKey(restore.partition_key()),

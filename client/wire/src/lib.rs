@@ -54,6 +54,7 @@ mod members;
 pub mod mutants;
 mod node_status;
 mod operation_id;
+mod read_many;
 mod requests;
 mod responses;
 mod restore;
@@ -117,6 +118,7 @@ pub use node_status::{
     Formats, LimitedBucket, MemoryUsage, NodeStatus, Overdue, ProcessUsage, Reason, Refill, Vitals,
 };
 pub use operation_id::BadOperationId;
+pub use read_many::{MAX_READ_KEYS, ReadManyRequest};
 pub use requests::{
     CreateBucket, Durability, InspectRequest, Key, KeysRequest, NO_TTL, OperationId, Page, Part,
     ReadRequest, Request, ScanRequest, Scope, WriteItem, WriteRequest,

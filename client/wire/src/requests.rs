@@ -11,6 +11,7 @@ use super::excerpt::{Pick, Requirement};
 use super::expiry::KeyExpiry;
 use super::find::FindRequest;
 use super::kinds::{Edit, Kind};
+use super::read_many::ReadManyRequest;
 use super::restore::RestoreRequest;
 use super::ring::RingRequest;
 use super::session::SessionRequest;
@@ -193,6 +194,8 @@ pub enum Request {
         /// The member's node id.
         node: u64,
     },
+    /// Reads several keys.
+    ReadMany(Box<ReadManyRequest>),
 }
 
 impl Request {
@@ -201,6 +204,7 @@ impl Request {
     pub fn bucket(&self) -> Option<&str> {
         Some(match self {
             Self::Read(read) => &read.bucket,
+            Self::ReadMany(many) => &many.first.bucket,
             Self::Scan(scan) => &scan.bucket,
             Self::Keys(keys) | Self::Leases(keys) => &keys.bucket,
             Self::Strong(strong) => &strong.bucket,

@@ -85,6 +85,8 @@ pub enum Response {
     IndexDefinitions(Vec<IndexDefinition>),
     /// The result of a knock.
     Knocked(KnockResult),
+    /// The result of each key of a read of many. `None` for a key that must be read alone.
+    ReadMany(Vec<Option<ReadResponse>>),
 }
 
 /// The state of a key.

@@ -347,6 +347,8 @@ pub enum Mutant {
     AliasesJudgedOnce,
     /// A read returns an alias although another owner has removed the other one.
     AliasShownBesideRemoved,
+    /// A read of many keys returns its own rows although a peer has others.
+    ManyKeysUncompared,
     /// An owner with a full disk does not pull the proposal that it needs to vote for a delete.
     FullOwnerCannotVote,
     /// The event log is truncated although full owners need it for a majority.

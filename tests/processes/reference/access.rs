@@ -12,9 +12,9 @@ use starling::wire::{
     AcceptedHarm, AccessChange, AccessRequest, BackupRequest, BucketChange, Condition,
     ContentsRequest, CreateBucket, Edit, FailureKind, FindRequest, Index, IndexOrder,
     InspectRequest, KeysRequest, LeaseAction, LoadRequest, Mutation, NotesChange, Page, Part,
-    Precondition, ReadRequest, Request, Response, RestoreAction, RestoreRequest, RingRequest,
-    SampleRequest, ScanRequest, SessionRequest, SessionWork, StrongAction, StrongRequest,
-    WatchRequest, WatchScope, WatchStart, WriteItem, WriteRequest,
+    Precondition, ReadManyRequest, ReadRequest, Request, Response, RestoreAction, RestoreRequest,
+    RingRequest, SampleRequest, ScanRequest, SessionRequest, SessionWork, StrongAction,
+    StrongRequest, WatchRequest, WatchScope, WatchStart, WriteItem, WriteRequest,
 };
 use starling::{Client, FailureCode, Grant, Key, Kind, Right, Siblings};
 use starling_node::authority::CertificateFiles;
@@ -168,6 +168,13 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
         Request::Time,
     ];
     all.extend(reads());
+    if let [Request::Read(first), ..] = reads() {
+        let others = vec![Key::from("eve")];
+        all.push(Request::ReadMany(Box::new(ReadManyRequest {
+            first,
+            others,
+        })));
+    }
     all.extend(writes(admin));
     if let [Request::Write(first), ..] = writes(admin) {
         let others = Vec::new();

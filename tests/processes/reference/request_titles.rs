@@ -19,6 +19,7 @@ pub(super) fn name(request: &Request) -> &'static str {
         }
         Request::Restore(_) => "`restore`: claim a bucket",
         Request::Read(_) => "read",
+        Request::ReadMany(_) => "read many keys",
         Request::Scan(_) => "scan",
         Request::Keys(_) => "list keys",
         Request::Find(_) => "find",

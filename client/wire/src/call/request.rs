@@ -66,6 +66,7 @@ pub(super) fn is_of_idempotency_key(id: OperationId) -> bool {
 pub fn measured_access(request: &Request) -> Option<Access> {
     let read = match request {
         Request::Read(read) => read,
+        Request::ReadMany(many) => &many.first,
         Request::InSession(session) => match &session.work {
             SessionWork::Read(read) => read,
             SessionWork::Scan(_) => return None,
@@ -117,6 +118,7 @@ fn set_times(request: &mut Request, timeout: Duration, age: Option<Duration>) {
         .max(1);
     match request {
         Request::Read(read) => read.timeout_ms = allowed_ms,
+        Request::ReadMany(many) => many.first.timeout_ms = allowed_ms,
         Request::Scan(scan) => scan.timeout_ms = allowed_ms,
         Request::Keys(keys) | Request::Leases(keys) => keys.timeout_ms = allowed_ms,
         Request::Find(find) => find.timeout_ms = allowed_ms,

@@ -17,6 +17,7 @@ use crate::coordinator::inspect::Inspect;
 use crate::coordinator::monotonic::Confirmation;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::read::Read;
+use crate::coordinator::read_many::ReadMany;
 use crate::coordinator::read_repair::Stale;
 use crate::coordinator::write::Write;
 use crate::coordinator::{OperationError, OperationResult};
@@ -33,6 +34,7 @@ pub(crate) enum InFlight {
     ClocksFirst(Box<ClocksFirst>),
     /// A read that waits for its owners.
     Read(Box<Read>),
+    ReadMany(Box<ReadMany>),
     /// A monotonic read, waiting until enough owners hold the result.
     Confirmation(Box<Confirmation>),
     /// A write, waiting for the owners' clocks.
@@ -56,6 +58,7 @@ impl InFlight {
             Self::Confirmation(confirmation) => confirmation.handle_rows(now, from, rows, out),
             Self::Inspect(inspect) => inspect.handle_rows(from, rows),
             Self::ClockQuery(clock_query) => clock_query.handle_rows(now.time, from, rows, out),
+            Self::ReadMany(read) => read.handle_failure(now.time, from, out),
             Self::Write(_) => {}
         }
     }
@@ -66,7 +69,7 @@ impl InFlight {
             Self::Write(write) => write.handle_ack(from, acked, out),
             Self::Confirmation(confirmation) => confirmation.handle_ack(now, from, acked, out),
             Self::Read(read) => read.handle_pulled(acked),
-            Self::ClocksFirst(_) | Self::ClockQuery(_) | Self::Inspect(_) => {}
+            Self::ClocksFirst(_) | Self::ClockQuery(_) | Self::Inspect(_) | Self::ReadMany(_) => {}
         }
     }
 
@@ -75,7 +78,11 @@ impl InFlight {
         match self {
             Self::ClockQuery(clock_query) => clock_query.handle_unrelated(events),
             Self::Confirmation(confirmation) => confirmation.handle_unrelated(events),
-            Self::Write(_) | Self::Read(_) | Self::ClocksFirst(_) | Self::Inspect(_) => {}
+            Self::Write(_)
+            | Self::Read(_)
+            | Self::ClocksFirst(_)
+            | Self::Inspect(_)
+            | Self::ReadMany(_) => {}
         }
     }
 
@@ -100,7 +107,8 @@ impl InFlight {
             | Self::Read(_)
             | Self::Confirmation(_)
             | Self::ClockQuery(_)
-            | Self::Inspect(_) => false,
+            | Self::Inspect(_)
+            | Self::ReadMany(_) => false,
         }
     }
 
@@ -111,7 +119,7 @@ impl InFlight {
             Self::Confirmation(confirmation) => confirmation.forget_before(layout),
             Self::ClockQuery(clock_query) => clock_query.forget_before(layout),
             Self::Read(read) => read.forget_before(layout),
-            Self::ClocksFirst(_) | Self::Inspect(_) => {}
+            Self::ClocksFirst(_) | Self::Inspect(_) | Self::ReadMany(_) => {}
         }
     }
 
@@ -122,7 +130,7 @@ impl InFlight {
             Self::ClockQuery(clock_query) => clock_query.handle_pulled(now, held, out),
             Self::Confirmation(confirmation) => confirmation.handle_held(now, held, out),
             Self::Read(read) => read.handle_pulled(held.is_held),
-            Self::ClocksFirst(_) | Self::Inspect(_) => {}
+            Self::ClocksFirst(_) | Self::Inspect(_) | Self::ReadMany(_) => {}
         }
     }
 
@@ -148,6 +156,7 @@ impl InFlight {
             }
             Self::Confirmation(confirmation) => confirmation.handle_timeout(now, out),
             Self::ClockQuery(clock_query) => clock_query.handle_timeout(now, out),
+            Self::ReadMany(read) => read.handle_timeout(now, out),
             Self::Write(write) => write.handle_timeout(now, out),
             Self::Inspect(inspect) => inspect.handle_timeout(now),
         }
@@ -188,10 +197,14 @@ impl InFlight {
     }
 
     /// Returns the result, or `None` while the operation is still running.
-    pub(crate) fn poll_result(&mut self) -> Option<OperationResult> {
+    pub(crate) fn poll_result(&mut self, here: NodeId) -> Option<OperationResult> {
         match self {
             Self::ClocksFirst(read) => read.poll_result().map(Ok).map(OperationResult::Read),
             Self::Read(read) => read.poll_event().map(OperationResult::Read),
+            Self::ReadMany(read) => read
+                .poll_result(here)
+                .map(Ok)
+                .map(OperationResult::ReadMany),
             Self::Confirmation(confirmation) => {
                 confirmation.poll_result().map(OperationResult::Read)
             }
@@ -208,6 +221,7 @@ impl InFlight {
         match self {
             Self::ClocksFirst(read) => read.poll_timeout(),
             Self::Read(read) => read.poll_timeout(),
+            Self::ReadMany(read) => read.poll_timeout(),
             Self::Confirmation(confirmation) => confirmation.poll_timeout(),
             Self::ClockQuery(clock_query) => clock_query.poll_timeout(),
             Self::Write(write) => write.poll_timeout(),

@@ -32,6 +32,7 @@ mod outbox;
 mod polls;
 mod reachability;
 mod read;
+mod read_many;
 mod read_repair;
 mod relays;
 mod routes;
@@ -78,6 +79,7 @@ pub use operation::{
 pub use outbox::Effect;
 pub use polls::{MAX_POLLS, MAX_POLLS_OF_CLIENT};
 pub use reachability::PeerHealth;
+pub use read_many::ManyReads;
 pub use strong::MAX_STRONG_OPERATIONS;
 pub use tally::Tally;
 
@@ -180,9 +182,10 @@ impl Coordinator {
         let is_write = match operation {
             ClientOperation::Write(_) => true,
             ClientOperation::Strong(strong) => strong.command.size() > 0,
-            ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Poll(_) => {
-                false
-            }
+            ClientOperation::Read(_)
+            | ClientOperation::ReadMany(_)
+            | ClientOperation::Inspect(_)
+            | ClientOperation::Poll(_) => false,
         };
         let in_flight = self.in_flight.len();
         let is_admitted =
@@ -266,6 +269,7 @@ impl Coordinator {
         let asked: Vec<NodeId> = match &operation {
             ClientOperation::Write(_) | ClientOperation::Strong(_) => owners.all(),
             ClientOperation::Read(_) => owners.in_read_layout().collect(),
+            ClientOperation::ReadMany(_) => Vec::new(),
             ClientOperation::Inspect(_) | ClientOperation::Poll(_) => {
                 owners.read().iter().collect()
             }
@@ -288,6 +292,7 @@ impl Coordinator {
             ClientOperation::Read(operation) => {
                 InFlight::Read(Box::new(self.read(now.time, operation, reachable, owners)))
             }
+            ClientOperation::ReadMany(many) => self.begin_many(now.time, ticket, many),
             ClientOperation::Write(operation) => {
                 self.begin_write(now.time, ticket, operation, reachable, owners)
             }
@@ -317,29 +322,6 @@ impl Coordinator {
         let error = OperationError::Strong(StrongFailure::unapplied(StrongError::NoMajority));
         self.outbox
             .finish(ticket, OperationResult::Strong(Err(error)));
-    }
-
-    /// Begins a poll, unless so few owners are reachable that changes would go unnoticed.
-    fn begin_poll(
-        &mut self,
-        now: Time,
-        ticket: u64,
-        operation: PollOperation,
-        owners: &LiveOwners,
-        reachable: &[NodeId],
-    ) {
-        let count = |nodes: usize| u8::try_from(nodes).unwrap_or(u8::MAX);
-        let required = operation.poll.r.min(count(owners.read().len()));
-        let reachable = count(reachable.len());
-        if reachable >= required {
-            return self.polls.begin(now, ticket, operation, &mut self.outbox);
-        }
-        let error = OperationError::Unavailable {
-            reachable,
-            required,
-        };
-        self.outbox
-            .finish(ticket, OperationResult::Polled(Err(error)));
     }
 
     fn read(
@@ -432,6 +414,9 @@ impl Coordinator {
         };
         let failed = match reply {
             Some(PeerReply::Rows(rows)) => return self.handle_rows(now, ticket, from, Ok(rows)),
+            Some(PeerReply::KeysCompared(groups)) => {
+                return self.handle_compared(now, ticket, from, groups);
+            }
             Some(PeerReply::Acked) => return self.handle_ack(now, ticket, from, true),
             Some(PeerReply::AckedExcept(unrelated)) => {
                 return self.update(now, ticket, |operation, out| {
@@ -533,7 +518,7 @@ impl Coordinator {
             return self.advance(now, ticket);
         }
         operation.advance_read(now, ticket, self.config.repair_after, &mut self.outbox);
-        if let Some(result) = operation.poll_result() {
+        if let Some(result) = operation.poll_result(self.node) {
             let ended = self.in_flight.remove(&ticket);
             self.set_timeout(ticket, None);
             // A key may be too large only because of hidden rows: retry once without these.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_bytes::ByteBuf;
 
+use super::ManyReads;
 use crate::base::excerpts::Unread;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{
@@ -23,6 +24,8 @@ use wire::{Durability, Scope, StrongResponse};
 pub enum ClientOperation {
     /// Reads rows.
     Read(ReadOperation),
+    /// Reads those of some keys on which the owners agree.
+    ReadMany(ManyReads),
     /// Changes keys.
     Write(WriteOperation),
     /// Shows the rows that every owner stores.
@@ -63,6 +66,7 @@ impl ClientOperation {
     pub(crate) fn vnode(&self) -> VnodeId {
         match self {
             Self::Read(read) | Self::Inspect(read) => read.vnode,
+            Self::ReadMany(many) => many.first().vnode,
             Self::Write(write) => write.vnode,
             Self::Strong(strong) => strong.command.vnode,
             Self::Poll(poll) => poll.poll.vnode,
@@ -73,6 +77,7 @@ impl ClientOperation {
     pub fn deadline(&self) -> Time {
         match self {
             Self::Read(read) | Self::Inspect(read) => read.deadline,
+            Self::ReadMany(many) => many.first().deadline,
             Self::Write(write) => write.deadline,
             Self::Strong(strong) => strong.deadline,
             Self::Poll(poll) => poll.deadline,
@@ -83,6 +88,7 @@ impl ClientOperation {
     pub(crate) fn scope(&self) -> Option<Scope> {
         match self {
             Self::Read(read) => read.scope,
+            Self::ReadMany(many) => many.first().scope,
             Self::Write(write) => Some(write.scope),
             Self::Poll(_) => Some(Scope::Local),
             Self::Inspect(_) | Self::Strong(_) => None,
@@ -94,7 +100,11 @@ impl ClientOperation {
         match self {
             Self::Read(read) => read.scope.map(|_| Quorum::Read(read.r)),
             Self::Write(write) if !write.sloppy => Some(Quorum::Write(write.w.max(write.pw))),
-            Self::Write(_) | Self::Inspect(_) | Self::Strong(_) | Self::Poll(_) => None,
+            Self::Write(_)
+            | Self::ReadMany(_)
+            | Self::Inspect(_)
+            | Self::Strong(_)
+            | Self::Poll(_) => None,
         }
     }
 
@@ -107,6 +117,7 @@ impl ClientOperation {
     pub(crate) fn refused(&self, node: NodeId, error: OperationError) -> OperationResult {
         match self {
             Self::Read(_) => OperationResult::Read(Err(error)),
+            Self::ReadMany(_) => OperationResult::ReadMany(Err(error)),
             Self::Write(_) => OperationResult::Written(Err(error)),
             Self::Strong(_) => OperationResult::Strong(Err(error)),
             Self::Poll(_) => OperationResult::Polled(Err(error)),
@@ -234,6 +245,8 @@ pub struct WriteOperation {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OperationResult {
     Read(Result<ReadDone, OperationError>),
+    /// The answer of each key. `None` for a key that must be read alone.
+    ReadMany(Result<Vec<Option<ReadDone>>, OperationError>),
     Written(Result<WriteDone, OperationError>),
     Inspected(OwnerReplies),
     /// The result of an operation on a strong key or a lease.
@@ -259,6 +272,7 @@ impl OperationResult {
     pub(crate) fn is_success(&self) -> bool {
         match self {
             Self::Read(done) => done.is_ok(),
+            Self::ReadMany(done) => done.is_ok(),
             Self::Written(done) => done.is_ok(),
             Self::Strong(done) => done.is_ok(),
             Self::Polled(done) => done.is_ok(),

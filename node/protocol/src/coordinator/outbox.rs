@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
-use crate::base::messages::{PeerReply, PeerRequest, ReadRows, Selection};
+use crate::base::messages::{CompareKeys, PeerReply, PeerRequest, ReadRows, Selection};
 use crate::coordinator::OperationResult;
 use crate::node::batch::Input;
 use common::time::Time;
@@ -19,6 +19,12 @@ use ring::{NodeId, VnodeId};
 pub enum Effect {
     /// Hand an input to the vnode manager.
     Submit(Input),
+    /// Read these rows of this node's vnodes, for a read of many keys.
+    ReadList {
+        ticket: u64,
+        reads: Vec<ReadRows>,
+        until: Time,
+    },
     /// Send one request to some peers. Each reply comes back through
     /// [`Coordinator::handle_reply`](super::Coordinator::handle_reply).
     Call {
@@ -164,6 +170,32 @@ impl Outbox {
         self.effects.push_back(Effect::Call {
             calls: vec![(owner, call)],
             request: PeerRequest::Read(read),
+            until,
+        });
+    }
+
+    /// Reads rows of many keys at this node.
+    pub(crate) fn read_list(&mut self, ticket: u64, reads: Vec<ReadRows>, until: Time) {
+        self.effects.push_back(Effect::ReadList {
+            ticket,
+            reads,
+            until,
+        });
+    }
+
+    /// Compares many keys with a peer. That usually takes no rows, so it is timed like one read.
+    pub(crate) fn compare_keys(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        peer: NodeId,
+        request: CompareKeys,
+        until: Time,
+    ) {
+        let call = self.begin_call(ticket, peer, Some(now), None);
+        self.effects.push_back(Effect::Call {
+            calls: vec![(peer, call)],
+            request: PeerRequest::CompareKeys(request),
             until,
         });
     }

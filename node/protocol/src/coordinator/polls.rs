@@ -4,11 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::Coordinator;
 use super::operation::{OperationError, OperationResult, PollOperation};
 use super::outbox::Outbox;
 use crate::base::messages::PollAnswer;
 use crate::node::batch::Input;
+use common::quorum::LiveOwners;
 use common::time::Time;
+use ring::NodeId;
 
 /// The most polls in flight at a shard. Polls mostly sit idle, and so have a separate limit.
 pub const MAX_POLLS: usize = 65_536;
@@ -21,6 +24,31 @@ pub(super) struct Polls {
     /// The client and the arrival time of each poll, by ticket.
     client_of: BTreeMap<u64, (u64, Time)>,
     tickets_of: BTreeMap<u64, BTreeSet<u64>>,
+}
+
+impl Coordinator {
+    /// Begins a poll, unless so few owners are reachable that changes would go unnoticed.
+    pub(super) fn begin_poll(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        operation: PollOperation,
+        owners: &LiveOwners,
+        reachable: &[NodeId],
+    ) {
+        let count = |nodes: usize| u8::try_from(nodes).unwrap_or(u8::MAX);
+        let required = operation.poll.r.min(count(owners.read().len()));
+        let reachable = count(reachable.len());
+        if reachable >= required {
+            return self.polls.begin(now, ticket, operation, &mut self.outbox);
+        }
+        let error = OperationError::Unavailable {
+            reachable,
+            required,
+        };
+        self.outbox
+            .finish(ticket, OperationResult::Polled(Err(error)));
+    }
 }
 
 impl Polls {
@@ -119,7 +147,7 @@ mod tests {
     fn the_oldest_poll_of_a_client_makes_room_at_its_limit() {
         let (mut polls, out) = (
             Polls::default(),
-            &mut Outbox::new(ring::NodeId(1), LatencyTracker::new(EVICTION_AGE)),
+            &mut Outbox::new(NodeId(1), LatencyTracker::new(EVICTION_AGE)),
         );
         let (start, limit) = (Time::default(), MAX_POLLS_OF_CLIENT as u64);
         assert!(polls.admit(start, 0, 1, out));

@@ -120,7 +120,10 @@ impl Reachability {
             ClientOperation::Write(write) => write.w.max(write.pw),
             ClientOperation::Poll(operation) => operation.poll.r,
             ClientOperation::Strong(_) => owners.majority(),
-            ClientOperation::Read(_) | ClientOperation::Inspect(_) => return false,
+            ClientOperation::ReadMany(many) if many.first().r > 1 => many.first().r,
+            ClientOperation::Read(_)
+            | ClientOperation::ReadMany(_)
+            | ClientOperation::Inspect(_) => return false,
         };
         self.do_others_suffice(owners, required)
     }

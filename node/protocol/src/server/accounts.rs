@@ -94,6 +94,9 @@ impl Accounts {
             && request.bucket().is_some_and(|name| api.has_bucket(name))
         {
             account.sampled = SampledRequest::of(request, who, bytes, weight).map(Box::new);
+            if let (Request::ReadMany(many), Some(sampled)) = (request, &mut account.sampled) {
+                self.sampler.choose_key(sampled, many);
+            }
         }
         if let Verdict::Tolerated(lack) | Verdict::Denied(lack) = &decision.verdict {
             let mut refusals = self.shared.refusals();
@@ -113,6 +116,16 @@ impl Accounts {
             account.quota = Some(quota);
         }
         (account, Ok(()))
+    }
+
+    /// Counts the further keys of a read like requests. Returns how many the quota allows.
+    pub(super) fn add_keys(&self, now: Time, who: &Role, account: &Account, keys: usize) -> usize {
+        let Some(quota) = account.quota else {
+            return keys;
+        };
+        let mut quotas = lock(&self.shared.quotas);
+        let admitted = (0..keys).take_while(|_| quotas.admit(now, who, quota, 0).is_ok());
+        admitted.count()
     }
 
     /// Accounts for a response of so many bytes.

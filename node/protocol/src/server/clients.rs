@@ -154,7 +154,19 @@ impl<C: Client, P> Server<C, P> {
             markers,
         };
         match accepted {
-            Accepted::Operation { operation, format } => {
+            Accepted::Operation {
+                mut operation,
+                format,
+            } => {
+                if let ClientOperation::ReadMany(many) = &mut operation {
+                    let (who, others) = (&requester.role, many.count() - 1);
+                    many.keep_others(self.accounts.add_keys(
+                        now.time,
+                        who,
+                        &waiter.account,
+                        others,
+                    ));
+                }
                 let deadline = operation.deadline();
                 self.begin_operation(now, ticket, waiter, (operation, format), cache);
                 Handled::Operation(deadline)
@@ -292,7 +304,7 @@ impl<C: Client, P> Server<C, P> {
 
     fn count(&self, operation: &ClientOperation) -> RequestKind {
         let (is_write, kind) = match operation {
-            ClientOperation::Read(_) => (false, RequestKind::Read),
+            ClientOperation::Read(_) | ClientOperation::ReadMany(_) => (false, RequestKind::Read),
             ClientOperation::Write(_) => (true, RequestKind::Write),
             ClientOperation::Strong(strong) => match &strong.command.action {
                 StrongAction::Get => (false, RequestKind::Read),

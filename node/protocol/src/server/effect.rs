@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use super::{Caller, Health, Inquiry, Job, NodeReply, NodeRequest, RequestKind, Task};
+use super::{Caller, Health, Inquiry, Job, NodeReply, NodeRequest, ReadList, RequestKind, Task};
 use crate::base::cost::Cost;
 use crate::base::messages::PeerRequest;
 use crate::node::batch::Input;
@@ -41,6 +41,8 @@ pub enum Effect<C, P> {
     /// Read these rows without the vnode manager, and call `handle_rows`. If that cannot be done
     /// now, submit the input.
     Read(Input),
+    /// Carry out these reads without the vnode manager, and call `handle_read_list`.
+    ReadList(ReadList),
     /// Store the agreed state: see [`control::Effect::Persist`].
     Persist { number: u64, bytes: Vec<u8> },
     /// Run the job on a background thread, and then call `handle_job`.

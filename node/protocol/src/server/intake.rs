@@ -14,7 +14,7 @@ use super::{Client, MAX_COMPACTION_LAG, RowCache, Server};
 use crate::base::cost::Cost;
 use crate::base::keys::token_of;
 use crate::base::messages::Selection;
-use crate::coordinator::{ClientOperation, OperationError, OperationResult};
+use crate::coordinator::{ClientOperation, OperationError};
 use common::time::{Moment, Time};
 
 /// The resources that an operation holds until it ends.
@@ -89,9 +89,10 @@ impl<C: Client, P> Server<C, P> {
             ClientOperation::Strong(strong) => {
                 Vec::from_iter(token_of(strong.command.row().as_bytes()))
             }
-            ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Poll(_) => {
-                Vec::new()
-            }
+            ClientOperation::Read(_)
+            | ClientOperation::ReadMany(_)
+            | ClientOperation::Inspect(_)
+            | ClientOperation::Poll(_) => Vec::new(),
         };
         // The other half of the time is left for the operation itself.
         let limit = now.time.after(operation.deadline().since(now.time) / 2);
@@ -134,23 +135,27 @@ impl<C: Client, P> Server<C, P> {
         operation: ClientOperation,
         cache: &impl RowCache,
     ) {
-        let ClientOperation::Read(read) = &operation else {
+        if !matches!(
+            operation,
+            ClientOperation::Read(_) | ClientOperation::ReadMany(_)
+        ) {
             return self.coordinate(now, ticket, operation);
-        };
+        }
         // Small rows that are in use do not queue behind large ones.
         if self.read_memory.try_begin(ticket)
-            || matches!(&read.selection, Selection::Row(row) if cache.has_small(row))
+            || matches!(&operation, ClientOperation::Read(read)
+                if matches!(&read.selection, Selection::Row(row) if cache.has_small(row)))
         {
             return self.coordinate(now, ticket, operation);
         }
         let connection = self
             .client_mut(ticket)
             .map_or(0, |client| client.connection());
+        let refused = operation.refused(self.here.node, OperationError::Overloaded);
         if !self
             .read_memory
             .wait(connection, ticket, operation.deadline(), operation)
         {
-            let refused = OperationResult::Read(Err(OperationError::Overloaded));
             self.finish(now.time, ticket, refused);
         }
     }
@@ -178,6 +183,7 @@ fn cost_of(operation: &ClientOperation) -> Cost {
         ClientOperation::Read(read) | ClientOperation::Inspect(read) => {
             Cost::of_read(&read.selection)
         }
+        ClientOperation::ReadMany(many) => Cost::of_rows(many.count()),
         ClientOperation::Write(write) => Cost::of_write(&write.command),
         ClientOperation::Strong(strong) => Cost {
             rows: 1,

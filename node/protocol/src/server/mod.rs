@@ -26,6 +26,7 @@
 //! | `compaction_lag` | which owner sets the pace of a write |
 //! | `read_memory` | when a read may begin |
 //! | `peers` | whose requests are served, and who may be called |
+//! | `key_comparisons`, `read_list` | what this node reads for a read of many keys |
 //! | `vnode_managers` | what goes to the vnode managers, and where their outputs go |
 //! | `commit_queue` | in which order the committer takes the inputs of the vnode managers |
 //! | `verdicts` | whether this node lags, and sends clients elsewhere |
@@ -40,9 +41,11 @@ mod control_plane;
 mod effect;
 mod finds;
 mod intake;
+mod key_comparisons;
 mod knocks;
 mod messages;
 mod peers;
+mod read_list;
 mod read_memory;
 mod readiness;
 mod report;
@@ -80,6 +83,7 @@ pub use control_plane::{FinishedJob, Job, SizeJob};
 pub use effect::{Calls, Effect, Notice, Queued};
 pub use messages::{Caller, NodeReply, NodeRequest};
 pub use peers::PeerCall;
+pub use read_list::ReadList;
 pub use read_memory::SMALL_RESPONSE;
 pub use readiness::{Health, Readiness};
 pub use report::{Inquiry, Link, Measurements};
@@ -110,6 +114,8 @@ pub struct Server<C, P> {
     compaction_lag: compaction_lag::CompactionLag,
     /// The peers' requests that the vnode managers work on, by ticket.
     requests: FxHashMap<u64, P>,
+    /// Those of the requests that compare many keys.
+    key_comparisons: FxHashMap<u64, key_comparisons::KeyComparison>,
     peers: Peers,
     verdicts: verdicts::Verdicts,
     /// The hash of the map and the access rules, unless those may have changed since.
@@ -164,6 +170,7 @@ impl<C: Client, P> Server<C, P> {
             scheduled: FxHashMap::default(),
             compaction_lag: compaction_lag::CompactionLag::default(),
             requests: FxHashMap::default(),
+            key_comparisons: FxHashMap::default(),
             peers: Peers::default(),
             verdicts: verdicts::Verdicts::default(),
             map_digest: None,
@@ -268,6 +275,11 @@ impl<C: Client, P> Server<C, P> {
     fn handle_coordinator_effect(&mut self, now: Moment, effect: coordinator::Effect) {
         match effect {
             coordinator::Effect::Submit(input) => self.submit(now, input),
+            coordinator::Effect::ReadList {
+                ticket,
+                reads,
+                until,
+            } => self.read_list(now.time, ticket, reads, until),
             coordinator::Effect::Call {
                 calls,
                 request,

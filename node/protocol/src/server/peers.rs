@@ -96,11 +96,15 @@ impl<C: Client, P> Server<C, P> {
             NodeRequest::Replica { left, request } => {
                 self.refresh_verdicts(now);
                 self.requests.insert(ticket, reply_to);
+                let until = call.arrived.after(left);
+                if let PeerRequest::CompareKeys(request) = request {
+                    return self.compare_keys(now.time, ticket, request, until);
+                }
                 let input = Input::Request {
                     from,
                     call: ticket,
                     request,
-                    until: call.arrived.after(left),
+                    until,
                 };
                 self.submit_request(now, input, call.bytes);
             }

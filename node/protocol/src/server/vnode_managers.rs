@@ -131,7 +131,7 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// This node may have confirmed the drop, while a busy vnode manager still shows the rows.
-    fn is_dropped(&self, read: &ReadRows) -> bool {
+    pub(super) fn is_dropped(&self, read: &ReadRows) -> bool {
         mutant!(DropAwaitsReplica => return false);
         let bucket = read.selection.bucket();
         bucket.is_some_and(|bucket| self.dropped.contains(bucket))

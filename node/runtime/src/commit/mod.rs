@@ -45,7 +45,7 @@ use store::{Engine, StoreError};
 use worker::{Syncer, Worker};
 
 pub(crate) use protocol::server::Queued;
-pub(crate) use readers::{FinishedRead, PendingRead, ReaderParts, Readers};
+pub(crate) use readers::{Finished, FinishedRead, PendingRead, ReaderParts, Readers};
 pub(crate) use shared_store::SharedStore;
 pub(crate) use view::Views;
 pub(crate) use worker::{DiskParts, Probe};

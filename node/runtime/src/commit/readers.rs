@@ -18,7 +18,7 @@ use super::Queued;
 use super::shared_store::SharedStore;
 use super::view::Views;
 use crate::clock::Clock;
-use protocol::server::RowsWithClock;
+use protocol::server::{ReadList, RowsWithClock};
 use protocol::shards::Shard;
 use protocol::vnode::Limits;
 use protocol::vnode_manager::{Output, ReadAhead};
@@ -38,6 +38,27 @@ pub(crate) struct FinishedRead {
     pub(crate) queued: Queued,
     /// The answer to the input. `None` if the committer has to handle it.
     pub(crate) rows: Option<RowsWithClock>,
+}
+
+/// Work that the threads have finished.
+#[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would cost each read an allocation"
+)]
+pub(crate) enum Finished {
+    Read(FinishedRead),
+    List(ReadList),
+}
+
+#[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would cost each read an allocation"
+)]
+enum Pending {
+    Read(PendingRead),
+    List(ReadList),
 }
 
 /// The dependencies of the reader threads.
@@ -64,7 +85,7 @@ struct Pool {
 
 #[derive(Debug, Default)]
 struct Jobs {
-    reads: VecDeque<PendingRead>,
+    reads: VecDeque<Pending>,
     ranges: VecDeque<ReadAhead>,
     /// The last read took as long as one from a disk.
     has_waited: bool,
@@ -77,7 +98,7 @@ impl Readers {
     pub(crate) fn start(
         parts: &ReaderParts,
         shard: Shard,
-        finish: impl Fn(FinishedRead) + Clone + Send + 'static,
+        finish: impl Fn(Finished) + Clone + Send + 'static,
     ) -> io::Result<Self> {
         let mut readers = Self {
             pool: Arc::default(),
@@ -103,7 +124,17 @@ impl Readers {
         if jobs.reads.len() >= MAX_WAITING {
             return read.queued.input.refused();
         }
-        jobs.reads.push_back(read);
+        jobs.reads.push_back(Pending::Read(read));
+        None
+    }
+
+    /// Queues the rest of a list likewise. Returns the list if too many reads are waiting.
+    pub(crate) fn submit_list(&self, list: ReadList) -> Option<ReadList> {
+        let mut jobs = self.pool.lock();
+        if jobs.reads.len() >= MAX_WAITING_BEFORE_LIST {
+            return Some(list);
+        }
+        jobs.reads.push_back(Pending::List(list));
         None
     }
 
@@ -150,7 +181,7 @@ impl Drop for Readers {
 }
 
 impl Pool {
-    fn work(&self, parts: &ReaderParts, finish: impl Fn(FinishedRead)) {
+    fn work(&self, parts: &ReaderParts, finish: impl Fn(Finished)) {
         let mut jobs = self.lock();
         loop {
             if !jobs.is_reading_ahead
@@ -165,10 +196,15 @@ impl Pool {
             } else if let Some(read) = jobs.reads.pop_front() {
                 drop(jobs);
                 let begun = parts.clock.time();
-                let rows = parts.read(&read);
-                let queued = read.queued;
+                let finished = match read {
+                    Pending::Read(read) => Finished::Read(FinishedRead {
+                        rows: parts.read(&read),
+                        queued: read.queued,
+                    }),
+                    Pending::List(list) => Finished::List(parts.read_list(list)),
+                };
                 let has_waited = parts.clock.time().since(begun) > FROM_DISK;
-                finish(FinishedRead { queued, rows });
+                finish(finished);
                 jobs = self.lock();
                 jobs.has_waited = has_waited;
                 if has_waited && jobs.reads.len() > 1 {
@@ -191,6 +227,15 @@ impl Pool {
 }
 
 impl ReaderParts {
+    fn read_list(&self, mut list: ReadList) -> ReadList {
+        let store = self.store.borrow();
+        while let Some(read) = list.next_read(self.clock.time()) {
+            let rows = self.views.read_waiting(read, &self.limits, &*store);
+            list.handle_rows(rows);
+        }
+        list
+    }
+
     fn read(&self, PendingRead { queued, range }: &PendingRead) -> Option<RowsWithClock> {
         // The committer refuses a request that is past its deadline, and counts it.
         if queued.input.is_overdue(self.clock.time()) {
@@ -212,6 +257,8 @@ impl ReaderParts {
 const READERS: u64 = 8;
 /// The most reads that wait for the disk. More are refused as overload, and other owners are asked.
 const MAX_WAITING: usize = 4_096;
+/// A list holds many reads, and the rows that it has so far.
+const MAX_WAITING_BEFORE_LIST: usize = 256;
 /// A read that takes longer has probably waited for the disk.
 const FROM_DISK: Duration = Duration::from_micros(100);
 const MAX_WAITING_RANGES: usize = 4;

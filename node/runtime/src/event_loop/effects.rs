@@ -42,6 +42,7 @@ impl EventLoop {
             | Effect::Respond { .. }
             | Effect::Submit(_)
             | Effect::Read(_)
+            | Effect::ReadList(_)
             | Effect::Notice(Notice::Repair { .. })
             | Effect::Forward(_) => {}
         }

@@ -184,6 +184,7 @@ impl EventLoop {
             // These events were handled earlier, and only secondary shards get updates.
             LoopEvent::Outputs { .. }
             | LoopEvent::Read(_)
+            | LoopEvent::ReadList(_)
             | LoopEvent::Kill
             | LoopEvent::Update(_) => {}
         }

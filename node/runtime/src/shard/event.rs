@@ -10,10 +10,10 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use super::handler::ClientCall;
 use crate::cluster_file::WrittenState;
-use crate::commit::FinishedRead;
+use crate::commit::{Finished, FinishedRead};
 use crate::net::NetEvent;
 use protocol::control::Update;
-use protocol::server::{FinishedJob, Task};
+use protocol::server::{FinishedJob, ReadList, Task};
 use protocol::vnode_manager::Output;
 
 /// An event for the loop of a shard.
@@ -34,6 +34,8 @@ pub(crate) enum LoopEvent {
     },
     /// A read that needed a file.
     Read(FinishedRead),
+    /// Reads of many keys, of which some needed a file.
+    ReadList(ReadList),
     /// A state of the cluster that was written to the disk.
     StateWritten(WrittenState),
     /// Work that was done on another thread.
@@ -62,6 +64,15 @@ pub(crate) enum LoopEvent {
 impl From<NetEvent> for LoopEvent {
     fn from(event: NetEvent) -> Self {
         Self::Net(event)
+    }
+}
+
+impl From<Finished> for LoopEvent {
+    fn from(finished: Finished) -> Self {
+        match finished {
+            Finished::Read(read) => Self::Read(read),
+            Finished::List(list) => Self::ReadList(list),
+        }
     }
 }
 

@@ -299,7 +299,7 @@ impl Common {
         let mut readers = Vec::new();
         for (shard, inbox) in Shard::all(shards).zip(outlets.0.clone()) {
             // If the event loop has ended, nothing waits for the read.
-            let finish = move |read| drop(inbox.send(LoopEvent::Read(read)));
+            let finish = move |read| drop(inbox.send(LoopEvent::from(read)));
             let pool = Readers::start(&reading, shard, finish).map_err(StartError::system)?;
             let pool = Arc::new(pool);
             readers.push(Arc::clone(&pool));

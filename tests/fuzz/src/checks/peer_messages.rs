@@ -14,9 +14,9 @@ use crdt::kinds::{Leaf, hll};
 use crdt::{Clock, Context, OpId};
 use protocol::messages::codec::{decode, decode_reply, encode};
 use protocol::messages::{
-    Absorb, Again, CopyJournal, Cursor, Examine, Fingerprint, Grant, Kept, KeyedRow, PeerReply,
-    PeerRequest, Pull, PullKey, Range, ReadRows, Refusal, Relay, Replicate, Selection, StrongCall,
-    StrongCommand, Sync, Vote,
+    Absorb, Again, CompareKeys, CopyJournal, Cursor, Examine, Fingerprint, Grant, GroupReply, Kept,
+    KeyGroup, KeyedRow, PeerReply, PeerRequest, Pull, PullKey, Range, ReadRows, Refusal, Relay,
+    Replicate, Selection, StrongCall, StrongCommand, Sync, Vote,
 };
 use protocol::storage::{Source, Table, decode_keyed};
 use protocol::vnode::{Action, Command, Sending};
@@ -47,6 +47,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let [a, b, c] = cluster.nodes();
     let mut requests = repair_requests(&cluster, c);
     requests.extend(reads(&cluster));
+    requests.push(comparison_of_keys(&cluster));
     requests.push(PeerRequest::Keep(Kept::Changes(writes[0].clone())));
     requests.push(PeerRequest::Relay(Box::new(Relay {
         replicate: writes[0].clone(),
@@ -56,6 +57,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     requests.extend(writes.into_iter().map(PeerRequest::Replicate));
     let mut replies = vec![
         PeerReply::Refused(Refusal::Dropped),
+        PeerReply::KeysCompared(vec![(0, GroupReply::Rows(vec![None]))]),
         PeerReply::AckedExcept(crdt::dots::DotSet::default()),
     ];
     for request in requests.clone() {
@@ -97,6 +99,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerRequest::Absorb(_)
             | PeerRequest::Keep(_)
             | PeerRequest::Read(_)
+            | PeerRequest::CompareKeys(_)
             | PeerRequest::Repair { .. }
             | PeerRequest::Grant(_)
             | PeerRequest::Compare(_)
@@ -114,6 +117,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
         PeerReply::Acked
             | PeerReply::AckedExcept(_)
             | PeerReply::Rows(_)
+            | PeerReply::KeysCompared(_)
             | PeerReply::Differences(_)
             | PeerReply::Pulled(_)
             | PeerReply::Run(_)
@@ -367,6 +371,21 @@ fn reads(cluster: &StepCluster) -> [PeerRequest; 7] {
             with_windows: false,
             shown_at_ms: None,
         })
+    })
+}
+
+fn comparison_of_keys(cluster: &StepCluster) -> PeerRequest {
+    PeerRequest::CompareKeys(CompareKeys {
+        bucket: None,
+        durable: None,
+        with_windows: false,
+        groups: vec![KeyGroup {
+            number: 0,
+            vnode: cluster.vnode(),
+            clock: Some(1),
+            archive: None,
+            selections: vec![Selection::nothing_of(None)],
+        }],
     })
 }
 

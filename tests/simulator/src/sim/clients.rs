@@ -18,7 +18,7 @@ use crdt::{Context, Dot};
 use protocol::coordinator::{OperationError, OperationResult, ReadDone, WriteDone};
 use protocol::time::Time;
 use ring::NodeId;
-use wire::{FinishedTracker, OperationEnding, Outcome};
+use wire::{FinishedTracker, OperationEnding, Outcome, Response};
 
 /// A client.
 #[derive(Debug)]
@@ -173,7 +173,11 @@ impl Simulation {
             true => 2 * self.plan.slow_disk,
             false => 3 * self.plan.call_timeout,
         };
-        let request = self.request_for(client, current);
+        let mut request = self.request_for(client, current);
+        if current.calls == 1 {
+            let subject = self.ledger.operations[current.operation].subject;
+            request = self.with_other_keys(client, subject, request);
+        }
         self.call_within(Caller::Client(client), request, &nodes, timeout);
     }
 
@@ -263,6 +267,9 @@ impl Simulation {
         current.may_be_applied |= end.has_unknown_attempt;
         self.clients[client].current = Some(current);
         let reply = end.reply;
+        if (reply.as_ref()).is_some_and(|reply| matches!(reply.response, Response::ReadMany(_))) {
+            return self.call_for(client);
+        }
         if let Some(state) = reply.as_ref().and_then(|reply| state_in(&reply.response)) {
             let operation = &self.ledger.operations[current.operation];
             self.ledger.check(&Observation::Heard(operation, state));

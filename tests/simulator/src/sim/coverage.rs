@@ -165,6 +165,8 @@ pub const SOMETIMES: &[&str] = &[
     "a hint was dropped",
     "a hint was kept",
     "a key could not be restored",
+    "a key of many was checked",
+    "a key of many was left to a single read",
     "a key was too large for a watcher",
     "a large value was fetched separately",
     "a large value was left out of an answer",

@@ -59,6 +59,8 @@ features! {
     Sessions 40 "a session read was checked",
     /// Most reads are monotonic.
     MonotonicReads 30 "a monotonic read was checked",
+    /// Reads outside of sessions ask for all keys of their bucket at once.
+    ManyKeys 35 "a key of many was checked",
     /// Clients read and write strong keys.
     StrongKeys 25 "a strong write was applied",
     /// Clients compete for a lease.

@@ -74,6 +74,7 @@ mod generator;
 mod leases;
 pub(crate) mod ledger;
 mod limits;
+mod many_keys;
 pub(crate) mod monotonic;
 mod nemesis;
 mod network;

@@ -101,6 +101,12 @@ impl Simulation {
 
     /// Checks the answer to a read.
     pub(crate) fn observe_read(&mut self, attempt: &Attempt, done: &ReadDone) {
+        let subject = self.ledger.operations[attempt.operation].subject;
+        self.observe_read_of(attempt, subject, done);
+    }
+
+    /// Checks the answer for one key of a read.
+    pub(super) fn observe_read_of(&mut self, attempt: &Attempt, subject: usize, done: &ReadDone) {
         let operation = &self.ledger.operations[attempt.operation];
         if done.rows.values().any(|row| row.versions().len() > 1) {
             self.coverage.count("a read showed siblings");
@@ -109,7 +115,6 @@ impl Simulation {
         // lacks later writes, so its own answer does not count.
         let is_removed = self.is_removed(attempt.node);
         let is_alone = is_removed && operation.quorum == 1;
-        let subject = operation.subject;
         let r = operation.quorum - u8::from(is_alone);
         let is_monotonic = operation.is_monotonic && !is_removed;
         // If the client has given up on this read, its session has moved on without the answer.

@@ -310,6 +310,7 @@ impl Simulation {
         let Some(pending) = client.asked else {
             return self.end_command(node, ticket, &response);
         };
+        let (response, result) = self.first_of_many(ticket, response, result);
         let mut shown = None;
         if let Some(result) = &result {
             shown = self.observe_operation(node, ticket, &pending, result, &response);

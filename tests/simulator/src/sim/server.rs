@@ -183,6 +183,7 @@ impl Simulation {
                     None => self.submit_input(node, Queued::small(input)),
                 }
             }
+            Effect::ReadList(list) => self.read_list(node, list),
             Effect::Persist { number, bytes } => self.persist_state(node, number, bytes),
             Effect::Run(Job::Layout(job)) => self.begin_layout(node, job),
             Effect::Run(Job::Sizes(job)) => self.measure_sizes(node, job),

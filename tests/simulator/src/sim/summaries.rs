@@ -67,6 +67,7 @@ impl fmt::Display for RequestSummary<'_> {
                 write!(f, "relay to {:?}, {} needed: ", relay.to, relay.needed)?;
                 RequestSummary(&PeerRequest::Replicate(relay.replicate.clone())).fmt(f)
             }
+            PeerRequest::CompareKeys(keys) => write!(f, "{} groups of keys", keys.groups.len()),
             PeerRequest::Survey(vnode) => write!(f, "survey of {:?}", vnode.partition),
             PeerRequest::Journal(copy) => write!(f, "{copy:?}"),
             PeerRequest::Examine(examine) => {
@@ -117,6 +118,7 @@ impl fmt::Display for ReplySummary<'_> {
             PeerReply::Examined(examined) => write!(f, "content: {:x?}", examined.digests),
             PeerReply::Strong(reply) => write!(f, "{reply:?}"),
             PeerReply::Relayed(acked) => write!(f, "relayed, acked by {acked:?}"),
+            PeerReply::KeysCompared(groups) => write!(f, "{} compared groups", groups.len()),
             PeerReply::Surveyed(holdings) => write!(f, "{holdings:?}"),
             PeerReply::Journal(rows) => write!(f, "journal of {:?}", rows.events),
             PeerReply::Refused(refusal) => write!(f, "refused: {refusal:?}"),

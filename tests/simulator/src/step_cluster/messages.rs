@@ -7,7 +7,9 @@ use super::costs::CountedSource;
 use super::{FIRST_TICKET, StepCluster, StepNode};
 use protocol::messages::{PeerReply, PeerRequest, Refusal, codec};
 use protocol::server::{Caller, Effect, NodeReply, NodeRequest, PeerCall, Queued};
+use protocol::storage::Stage;
 use protocol::time::{Moment, Time};
+use protocol::vnode::Limits;
 use protocol::vnode_manager::{Input, Output};
 use ring::NodeId;
 use store::Engine;
@@ -101,6 +103,15 @@ impl StepCluster {
             match effect {
                 Effect::Submit(Queued { input, .. }) | Effect::Read(input) => {
                     waiting.push_back((at, input));
+                }
+                Effect::ReadList(mut list) => {
+                    let node = self.node_mut(at);
+                    while let Some(read) = list.next_read(now.time) {
+                        let (limits, stage) = (Limits::default(), Stage::new(&node.engine));
+                        let vnode = node.manager.vnode(read.vnode);
+                        list.handle_rows(vnode.map(|vnode| vnode.read(read, &limits, &stage)));
+                    }
+                    node.server.handle_read_list(now, list);
                 }
                 Effect::Call { calls, request } => {
                     for (to, caller) in calls {

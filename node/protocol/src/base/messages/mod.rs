@@ -8,6 +8,7 @@
 //! | [`Absorb`] | [`PeerReply::Acked`] | hinted handoff: rows with their dots |
 //! | [`Kept`] | [`PeerReply::Acked`] | deltas, or a repeated operation, for a stand-in |
 //! | [`ReadRows`] | [`PeerReply::Rows`] | read |
+//! | [`CompareKeys`] | [`PeerReply::KeysCompared`] | read of many keys: clocks, or else versions |
 //! | [`PeerRequest::Repair`] | [`PeerReply::Acked`] | read repair: pull the key from the sender |
 //! | [`Grant`] | [`PeerReply::Acked`] | bounded counter: asks for rights to spend |
 //! | [`PeerRequest::Compare`] | [`PeerReply::Differences`] | dot pull, step 1: compares clocks |
@@ -25,6 +26,7 @@ mod comparison;
 mod encoded;
 mod excerpt;
 mod full_sync;
+mod key_comparison;
 mod need;
 mod reading;
 mod shortened;
@@ -48,6 +50,8 @@ pub use comparison::{
 pub(crate) use excerpt::Ends;
 pub use excerpt::{EntryCount, Excerpt};
 pub use full_sync::{Cursor, Page, Run, Sync};
+pub(crate) use key_comparison::hash_of_clock;
+pub use key_comparison::{CompareKeys, GroupReply, KeyGroup};
 pub use need::Need;
 pub use reading::{Range, ReadRows, RowsRead, Selection};
 pub(crate) use shortened::{ExpandsArchives, name_in};
@@ -99,6 +103,8 @@ pub enum PeerRequest {
     Survey(VnodeId),
     /// Asks for consecutive pages of about this many bytes, and at least one.
     SyncRun(Sync, u32),
+    /// Compares keys that the sender has read. The server answers without its vnode managers.
+    CompareKeys(CompareKeys),
 }
 
 impl PeerRequest {
@@ -146,6 +152,8 @@ pub enum PeerReply {
     Run(Box<Run>),
     /// Answers [`PeerRequest::Again`]: all events are stored except these, which are not needed.
     AckedExcept(#[serde(with = "encoded")] DotSet),
+    /// Answers [`PeerRequest::CompareKeys`], with the number of each group.
+    KeysCompared(Vec<(usize, GroupReply)>),
 }
 
 impl PeerReply {

@@ -211,6 +211,7 @@ impl Harness {
                     OperationResult::Read(Err(failed)) => self.failed.push(failed),
                     other @ (OperationResult::Written(_)
                     | OperationResult::Inspected(_)
+                    | OperationResult::ReadMany(_)
                     | OperationResult::Strong(_)
                     | OperationResult::Polled(_)) => {
                         panic!("a read cannot end with {other:?}")
@@ -218,6 +219,7 @@ impl Harness {
                 },
                 Effect::Submit(Input::Write { command, .. }) => self.writes.push(command),
                 Effect::Submit(input) => panic!("a read cannot submit {input:?}"),
+                Effect::ReadList { .. } => panic!("a read has one key"),
             }
         }
     }

@@ -120,6 +120,7 @@ fn serves_only_its_sender(request: &PeerRequest) -> bool {
         | PeerRequest::PullKey(_)
         | PeerRequest::SyncRun(..)
         | PeerRequest::Survey(_)
+        | PeerRequest::CompareKeys(_)
         | PeerRequest::Journal(_)
         | PeerRequest::Examine(_) => true,
         PeerRequest::Strong(_, call) => {

@@ -248,6 +248,6 @@ fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
         PeerRequest::SyncRun(sync, _) => sync.vnode,
         PeerRequest::Examine(examine) => examine.vnode,
         PeerRequest::Journal(copy) => copy.vnode,
-        PeerRequest::Compare(_) => return None,
+        PeerRequest::Compare(_) | PeerRequest::CompareKeys(_) => return None,
     })
 }

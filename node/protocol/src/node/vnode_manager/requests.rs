@@ -74,6 +74,7 @@ impl VnodeManager {
             | PeerRequest::SyncRun(..)
             | PeerRequest::Journal(_)
             | PeerRequest::Survey(_)
+            | PeerRequest::CompareKeys(_)
             | PeerRequest::Examine(_) => None,
         }
     }
@@ -150,6 +151,7 @@ impl VnodeManager {
                     .begin_run(from, call, sync, bytes, batch);
             }
             PeerRequest::Journal(copy) => self.answer_copy(&copy, batch)?,
+            PeerRequest::CompareKeys(_) => PeerReply::Refused(Refusal::Malformed),
             PeerRequest::Survey(id) => self.surveyor().answer(from, id),
             PeerRequest::Examine(examine) => self.scrubber().examine(&examine, batch)?,
         };

@@ -226,6 +226,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Time => ("time", Need::Routing),
         Request::Knock { .. } => ("knock", Need::Routing),
         Request::Read(read) => ("read", reads(&read.bucket)),
+        Request::ReadMany(many) => ("read", reads(&many.first.bucket)),
         Request::Scan(scan) => ("scan", reads(&scan.bucket)),
         Request::Keys(keys) | Request::Leases(keys) => ("keys", reads(&keys.bucket)),
         Request::Watch(watch) => ("watch", reads(&watch.bucket)),

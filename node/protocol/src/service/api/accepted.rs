@@ -123,6 +123,8 @@ pub(super) enum Answer {
         /// The whole key is read, so its context gets a fingerprint.
         is_whole: bool,
     },
+    /// Many keys. `None` for a key that is not read.
+    Many(Vec<Option<ResponseFormat>>),
     /// A page of a map's fields.
     Fields(Box<FieldPage>),
     /// Some parts of a map.

@@ -102,6 +102,7 @@ impl ClientApi {
             }
             // These show only what the request had the right to.
             Response::Read(_)
+            | Response::ReadMany(_)
             | Response::Scanned(_)
             | Response::Keys(_)
             | Response::Written(_)

@@ -80,6 +80,7 @@ impl ClientApi {
         let task = |task| Ok(Accepted::Task(task));
         match request {
             Request::Read(read) => self.accept_read(now, &read),
+            Request::ReadMany(many) => self.accept_read_many(now, *many),
             Request::Scan(scan) => self.accept_scan(now, &scan),
             Request::Keys(keys) => self.accept_keys(now, &keys, StrongRow::Value),
             Request::Leases(keys) => self.accept_keys(now, &keys, StrongRow::Lease),
@@ -146,6 +147,9 @@ impl ClientApi {
                 },
                 OperationResult::Read(done),
             ) => self.read_response(*query, *subject, *is_whole, done),
+            (Answer::Many(formats), OperationResult::ReadMany(done)) => {
+                self.read_many_response(formats, done)
+            }
             (Answer::Fields(page), OperationResult::Read(done)) => self.fields_response(page, done),
             (Answer::Excerpt(query, excerpt), OperationResult::Read(done)) => {
                 excerpt_response(*query, excerpt, done)

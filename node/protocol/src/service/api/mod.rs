@@ -34,6 +34,7 @@ mod kinds;
 mod load;
 mod location;
 mod read;
+mod read_many;
 mod request_summary;
 mod response;
 mod restore;

@@ -35,6 +35,10 @@ impl RequestSummary {
     pub fn of(request: &Request) -> Option<Self> {
         match request {
             Request::Read(read) => Some(Self::of_read(read)),
+            Request::ReadMany(many) => Some(Self {
+                operation: "read_many",
+                ..Self::of_read(&many.first)
+            }),
             Request::Scan(scan) => Some(Self::of_scan(scan)),
             Request::Write(write) => Some(Self::of_write(write)),
             Request::Load(load) => Some(Self::of_write(&load.first)),

@@ -65,8 +65,10 @@ impl ClientApi {
                     (read.vnode, &mut read.session)
                 }
                 ClientOperation::Write(write) => (write.vnode, &mut write.session),
-                // It is linearizable, so it needs no session.
-                ClientOperation::Strong(_) | ClientOperation::Poll(_) => return Ok(accepted),
+                // No request of a session becomes one of these.
+                ClientOperation::Strong(_)
+                | ClientOperation::ReadMany(_)
+                | ClientOperation::Poll(_) => return Ok(accepted),
             };
             let mut seen = self.events_of(vnode, &opened)?;
             if let Some(of_slices) = session {
@@ -85,6 +87,7 @@ impl ClientApi {
             OperationResult::Written(Ok(done)) => &done.seen,
             OperationResult::Read(Err(_))
             | OperationResult::Written(Err(_))
+            | OperationResult::ReadMany(_)
             | OperationResult::Strong(_)
             | OperationResult::Polled(_)
             | OperationResult::Inspected(_) => return None,

@@ -12,7 +12,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use common::time::Time;
-use wire::{HotKey, Key, Request, Response, Role, SessionWork, TrafficReport, Usage, WriteRequest};
+use wire::{
+    HotKey, Key, ReadManyRequest, Request, Response, Role, SessionWork, TrafficReport, Usage,
+    WriteRequest,
+};
 
 /// Decides which requests of one shard are sampled.
 #[derive(Debug)]
@@ -81,6 +84,14 @@ impl Sampler {
             self.stride *= 2;
         }
         Some(weight)
+    }
+
+    /// Lets a random key stand for all keys of a read, so that the sums of each key stay unbiased.
+    pub fn choose_key(&mut self, sampled: &mut SampledRequest, read: &ReadManyRequest) {
+        let keys = read.keys().count();
+        let key = read.keys().nth(self.random.usize(..keys));
+        sampled.key = key.filter(|key| key.check().is_ok()).cloned();
+        sampled.usage.reads = sampled.weight.saturating_mul(keys as u64);
     }
 }
 

@@ -192,7 +192,7 @@ impl Owners {
     }
 
     /// The part of this vnode's clock that survives power loss.
-    pub(crate) fn durable(&self) -> &Clock {
+    pub fn durable(&self) -> &Clock {
         &self.durable
     }
 

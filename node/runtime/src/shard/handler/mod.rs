@@ -135,6 +135,7 @@ impl RequestHandler {
             }
             LoopEvent::Outputs { shard, outputs } => self.handle_outputs(shard, outputs),
             LoopEvent::Read(read) => self.finish_read(self.clock.now(), read),
+            LoopEvent::ReadList(list) => self.server.handle_read_list(self.clock.now(), list),
             other => return Some(other),
         }
         None
@@ -158,6 +159,7 @@ impl RequestHandler {
                 } => self.respond(*to, kind, &response, frame),
                 Effect::Submit(queued) => self.submit(now.time, queued),
                 Effect::Read(input) => now = self.read(now, input),
+                Effect::ReadList(list) => now = self.read_list(now, list),
                 Effect::Notice(Notice::Repair { ticket, owner }) => {
                     self.trace_repair(ticket, owner);
                 }

@@ -69,7 +69,7 @@ impl Tracer {
     ) {
         if self.exporter.is_some() {
             let name = match request {
-                PeerRequest::Read(_) => "replica read",
+                PeerRequest::Read(_) | PeerRequest::CompareKeys(_) => "replica read",
                 PeerRequest::Repair { .. } => "replica repair",
                 PeerRequest::Strong(..) => "replica vote",
                 _ => "replica write",

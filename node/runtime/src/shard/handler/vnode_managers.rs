@@ -13,7 +13,8 @@
 use super::{HandlerState, RequestHandler};
 use crate::commit::{FinishedRead, PendingRead, Queued};
 use protocol::messages::Selection;
-use protocol::server::{RowCache, RowsWithClock};
+use protocol::server::{ReadList, RowCache, RowsWithClock};
+use protocol::storage::Source;
 use protocol::time::{Moment, Time};
 use protocol::vnode_manager::{Input, Output, ReadAhead};
 
@@ -115,6 +116,34 @@ impl RequestHandler {
         match rows {
             Some(rows) => self.finish_read(now, FinishedRead { queued, rows }),
             None => self.read_from_disk(queued, None),
+        }
+        now
+    }
+
+    /// Carries out a list of reads while the rows are in memory, and leaves the rest to a reader
+    /// thread. Returns the time afterwards.
+    pub(super) fn read_list(&mut self, now: Moment, mut list: ReadList) -> Moment {
+        let gives_way = self.server.gives_way(list.ticket);
+        if let Some(engine) = self.store.try_borrow().filter(|_| !gives_way) {
+            while let Some(read) = list.next_read(now.time) {
+                let mut rows = None;
+                let reader = &mut |source: &dyn Source| {
+                    rows = self.views.read(read, &self.limits, source);
+                };
+                if !engine.read_memory(reader) {
+                    self.metrics.disk_reads.inc();
+                    break;
+                }
+                list.handle_rows(rows);
+            }
+        }
+        let ended = match list.next_read(now.time) {
+            Some(_) => self.readers.submit_list(list),
+            None => Some(list),
+        };
+        let now = self.clock.now();
+        if let Some(list) = ended {
+            self.server.handle_read_list(now, list);
         }
         now
     }

@@ -21,6 +21,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
         requests.extend([
             Request::Write(write(kind, 2)),
             Request::Read(read(kind, Part::Whole)),
+            Request::ReadMany(Box::new(wire::ReadManyRequest {
+                first: read(kind, Part::Whole),
+                others: vec![Key::from("other")],
+            })),
         ]);
     }
     for kind in [Kind::Set, Kind::List, Kind::Map] {
@@ -335,6 +339,7 @@ fn assert_every_request(requests: &[Request]) {
     assert_every_variant!(
         requests,
         Request::Read(_)
+            | Request::ReadMany(_)
             | Request::Scan(_)
             | Request::Keys(_)
             | Request::Write(_)
@@ -377,6 +382,7 @@ fn assert_every_response(responses: &[Response]) {
     assert_every_variant!(
         responses,
         Response::Read(_)
+            | Response::ReadMany(_)
             | Response::Scanned(_)
             | Response::Keys(_)
             | Response::Written(_)

@@ -138,6 +138,7 @@ impl Question {
                     | PeerReply::Examined(_)
                     | PeerReply::Strong(_)
                     | PeerReply::Surveyed(_)
+                    | PeerReply::KeysCompared(_)
                     | PeerReply::Journal(_)
                     | PeerReply::Relayed(_)
                     | PeerReply::Refused(_),

@@ -31,6 +31,7 @@ fn put(api: &ClientApi, ttl_ms: Option<u64>) -> WriteOperation {
     match accepted(api, &Request::Write(WriteRequest { ttl_ms, ..put })).0 {
         ClientOperation::Write(write) => write,
         ClientOperation::Read(_)
+        | ClientOperation::ReadMany(_)
         | ClientOperation::Inspect(_)
         | ClientOperation::Strong(_)
         | ClientOperation::Poll(_) => {

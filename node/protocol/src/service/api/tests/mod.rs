@@ -203,6 +203,7 @@ fn context_of(operation: &ClientOperation) -> &Context {
     match operation {
         ClientOperation::Write(operation) => &operation.command.targets[0].context,
         ClientOperation::Read(_)
+        | ClientOperation::ReadMany(_)
         | ClientOperation::Inspect(_)
         | ClientOperation::Strong(_)
         | ClientOperation::Poll(_) => {
@@ -215,6 +216,7 @@ fn command_of(operation: ClientOperation) -> Command {
     match operation {
         ClientOperation::Write(operation) => operation.command,
         ClientOperation::Read(_)
+        | ClientOperation::ReadMany(_)
         | ClientOperation::Inspect(_)
         | ClientOperation::Strong(_)
         | ClientOperation::Poll(_) => {

@@ -36,7 +36,9 @@ fn seen(operation: &ClientOperation) -> Option<&DotSet> {
     match operation {
         ClientOperation::Read(read) | ClientOperation::Inspect(read) => read.session.as_ref(),
         ClientOperation::Write(write) => write.session.as_ref(),
-        ClientOperation::Strong(_) | ClientOperation::Poll(_) => None,
+        ClientOperation::ReadMany(_) | ClientOperation::Strong(_) | ClientOperation::Poll(_) => {
+            None
+        }
     }
 }
 
