@@ -53,8 +53,8 @@ pub trait Observer: Send + Sync + 'static {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Observation<'a> {
-    /// The type of the request: `read`, `write`, `scan`, `page` (of a set, list or map), `count`,
-    /// `estimate`, `keys`, or a request about the cluster such as `status`.
+    /// The type of the request: `read`, `read_many`, `write`, `scan`, `page` (of a set, list or
+    /// map), `count`, `estimate`, `keys`, or a request about the cluster such as `status`.
     pub name: &'static str,
     /// The bucket. Empty for a request about the cluster.
     pub bucket: &'a str,

@@ -9,6 +9,7 @@ mod fronts;
 mod import;
 mod indexes;
 mod key_expiry;
+mod many_keys;
 mod merges;
 mod pages;
 mod regions;

@@ -98,7 +98,9 @@ impl ClientCore {
             self.admission().count_acceptance(node, failure);
         }
         if let Some(permit) = permit {
-            self.admission().release(permit, failure, is_measured);
+            // Many keys take longer than one, which the window must not mistake for a queue.
+            let is_usual = is_measured && !matches!(request, Request::ReadMany(_));
+            self.admission().release(permit, failure, is_usual);
         }
         result
     }

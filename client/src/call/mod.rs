@@ -21,6 +21,7 @@ mod ping;
 mod poll;
 mod profile;
 mod progress;
+mod read_many;
 mod request;
 mod round;
 mod run;

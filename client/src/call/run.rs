@@ -118,7 +118,9 @@ impl ClientCore {
             };
             let (node, queue) = {
                 let others = nodes.iter().skip(1).copied();
-                let others = others.filter(|&node| !self.is_in_trouble(node));
+                // The other owners of the first key may own none of the others.
+                let may_move = !matches!(request, Request::ReadMany(_));
+                let others = others.filter(|&node| may_move && !self.is_in_trouble(node));
                 self.admission().shortest_queue(first, others, access)
             };
             if let Some(permit) = queue.try_acquire(weight) {
@@ -201,6 +203,9 @@ impl ClientCore {
                     .of_closed_client());
             }
             let (at, refresh) = match decision {
+                Decision::Retry { .. } if matches!(request, Request::ReadMany(_)) => {
+                    return Err(progress.into_error(&error, StopReason::Attempts, &options));
+                }
                 Decision::Retry { at, refresh } => (at, refresh),
                 Decision::Stop(reason) => {
                     self.refresh_if_misrouted(&error);

@@ -24,6 +24,7 @@ pub use edits::{
 };
 pub use length::Length;
 pub use map_edits::MapEdits;
+pub(crate) use multi_get::DEFAULT_CONCURRENCY;
 pub use multi_get::{MultiGet, MultiGetItem};
 pub use read::Query;
 pub use scan::{Entry, Scan};

@@ -1,9 +1,19 @@
-//! Reads of many keys, several at a time.
+//! Reads of many keys, which share requests.
+//!
+//! ```text
+//!   keys ──> batches ──> answered ─────────────> results
+//!                    └─> alone ──> in flight ──┘
+//! ```
 
+use std::collections::VecDeque;
 use std::fmt;
-use std::future::{IntoFuture, poll_fn};
+use std::future::{IntoFuture, poll_fn, ready};
 use std::task::Poll;
 use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
 
 use super::options::read_options;
 use super::read::Query;
@@ -13,6 +23,9 @@ use wire::Key;
 
 /// Reads of many keys. [`next`](MultiGet::next) returns each key's result on arrival. The iterator
 /// of keys is consumed lazily, and so may be of any length.
+///
+/// The keys of a node share a request. Large keys, keys whose replicas differ, and keys in a
+/// [`Session`](crate::Session) take a request each.
 ///
 /// ```no_run
 /// # async fn run(users: starling::Bucket) -> Result<(), starling::Error> {
@@ -27,8 +40,13 @@ use wire::Key;
 pub struct MultiGet<T> {
     keys: Box<dyn Iterator<Item = Key> + Send>,
     query: Box<dyn Fn(Key) -> Query<T> + Send + Sync>,
+    batches: FuturesUnordered<BoxFuture<'static, Vec<Query<T>>>>,
+    answered: VecDeque<Query<T>>,
+    alone: VecDeque<Query<T>>,
     in_flight: InFlight<Key, T>,
-    concurrency: usize,
+    /// The keys that were taken from `keys`, and whose results were not returned yet.
+    open: usize,
+    concurrency: Option<usize>,
     r: Option<u8>,
     scope: Option<wire::Scope>,
     timeout: Option<Duration>,
@@ -43,10 +61,14 @@ impl<T: 'static> MultiGet<T> {
         I::IntoIter: Send + 'static,
     {
         Self {
-            keys: Box::new(keys.into_iter().map(Into::into)),
+            keys: Box::new(keys.into_iter().map(Into::into).fuse()),
             query: Box::new(query),
+            batches: FuturesUnordered::new(),
+            answered: VecDeque::new(),
+            alone: VecDeque::new(),
             in_flight: InFlight::default(),
-            concurrency: DEFAULT_CONCURRENCY,
+            open: 0,
+            concurrency: None,
             r: None,
             scope: None,
             timeout: None,
@@ -55,38 +77,85 @@ impl<T: 'static> MultiGet<T> {
 
     read_options!(scope);
 
-    /// Sets how many reads are in flight at a time, 1 to 256. The default is 32.
+    /// Sets how many keys are read at a time, 1 to 256. By default these are 512, of which at most
+    /// 32 have a request of their own.
     pub fn concurrency(mut self, concurrency: usize) -> Self {
-        self.concurrency = concurrency.clamp(1, MAX_CONCURRENCY);
+        self.concurrency = Some(concurrency.clamp(1, MAX_CONCURRENCY));
         self
     }
 
     /// Returns the next key and its result, in the order in which the answers arrive. `None` after
     /// the last one. If the future is dropped before it is ready, no result is lost.
     pub async fn next(&mut self) -> Option<MultiGetItem<T>> {
-        while self.in_flight.len() < self.concurrency
-            && let Some(key) = self.keys.next()
-        {
-            let mut query = (self.query)(key.clone());
-            if let Some(r) = self.r {
-                query = query.r(r);
+        loop {
+            self.begin_reads();
+            tokio::select! {
+                biased;
+                Some(batch) = self.batches.next() => {
+                    for query in batch {
+                        match query.is_answered() {
+                            true => self.answered.push_back(query),
+                            false => self.alone.push_back(query),
+                        }
+                    }
+                    continue;
+                }
+                () = ready(()), if !self.answered.is_empty() => {}
+                Some(item) = self.in_flight.next() => {
+                    self.open -= 1;
+                    return Some(item);
+                }
+                else => return None,
             }
-            if let Some(scope) = self.scope {
-                query = query.scope(scope);
-            }
-            if let Some(timeout) = self.timeout {
-                query = query.timeout(timeout);
-            }
-            self.in_flight.push(key, query.into_future());
+            self.open -= 1;
+            let query = self.answered.pop_front()?;
+            return Some((query.key().clone(), query.await));
         }
-        self.in_flight.next().await
+    }
+
+    fn begin_reads(&mut self) {
+        let most_alone = self.concurrency.unwrap_or(DEFAULT_CONCURRENCY);
+        while self.in_flight.len() < most_alone
+            && let Some(query) = self.alone.pop_front()
+        {
+            self.in_flight
+                .push(query.key().clone(), query.into_future());
+        }
+        // Keys are taken when half of the room is free, or each would have a request of its own.
+        let most = self.concurrency.unwrap_or(DEFAULT_KEYS);
+        if self.open > most / 2 {
+            return;
+        }
+        let keys = Vec::from_iter(self.keys.by_ref().take(most - self.open));
+        let mut batch = Vec::from_iter(keys.into_iter().map(|key| self.query_of(key)));
+        if !batch.is_empty() {
+            self.open += batch.len();
+            self.batches.push(Box::pin(async move {
+                Query::read_together(&mut batch).await;
+                batch
+            }));
+        }
+    }
+
+    fn query_of(&self, key: Key) -> Query<T> {
+        let mut query = (self.query)(key);
+        if let Some(r) = self.r {
+            query = query.r(r);
+        }
+        if let Some(scope) = self.scope {
+            query = query.scope(scope);
+        }
+        if let Some(timeout) = self.timeout {
+            query = query.timeout(timeout);
+        }
+        query
     }
 }
 
 impl<T> fmt::Debug for MultiGet<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MultiGet")
-            .field("in_flight", &self.in_flight.len())
+            .field("in_flight", &self.open)
             .field("concurrency", &self.concurrency)
             .finish_non_exhaustive()
     }
@@ -138,6 +207,8 @@ impl<I, T> InFlight<I, T> {
     }
 }
 
+/// How many keys are read at a time by default.
+const DEFAULT_KEYS: usize = 512;
 /// How many operations are in flight at a time by default.
 pub(crate) const DEFAULT_CONCURRENCY: usize = 32;
 /// How many operations can be in flight at a time.

@@ -1,5 +1,6 @@
 //! Finds documents by an indexed field: fetches candidates, and confirms each with a read.
 
+mod confirm;
 mod cursors;
 mod steps;
 
@@ -52,8 +53,8 @@ use wire::{
 /// [`BadRequest`](ErrorKind::BadRequest).
 ///
 /// A page costs one request to each node of the region, or to r owners [within a partition
-/// key](crate::Within::find), and one read for each candidate. A find works neither in a session
-/// nor with [`Scope::Each`](crate::Scope::Each).
+/// key](crate::Within::find), and a read of the candidates as in [`MultiGet`](crate::MultiGet). A
+/// find works neither in a session nor with [`Scope::Each`](crate::Scope::Each).
 #[must_use = "nothing is read until `first`, `try_next` or `next_page` is called"]
 pub struct Find<T> {
     target: KeyTarget,

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use serde_bytes::ByteBuf;
 
 use super::super::mapping::{Selection, Settings, select};
@@ -15,10 +14,9 @@ use crate::admission::with_queue_wait;
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
-use crate::operations::Query;
 use wire::{
     Candidate, Condition, FailureCode, FindCursor, FindExtension, FindRequest, FindResponse,
-    IndexDefinition, Kind, MAX_CANDIDATES, Outcome, Part, Pick, Request, Response,
+    IndexDefinition, MAX_CANDIDATES, Outcome, Request, Response,
 };
 
 impl<T: 'static> Find<T> {
@@ -49,7 +47,7 @@ impl<T: 'static> Find<T> {
             let (stepped, waited) = with_queue_wait(async {
                 match self.unread.is_empty() {
                     true => self.fetch(count + SPARE_CANDIDATES, left).await.map(|()| 0),
-                    false => self.confirm(count.min(READS_AT_ONCE), left).await,
+                    false => self.confirm(count, left).await,
                 }
             })
             .await;
@@ -78,7 +76,7 @@ impl<T: 'static> Find<T> {
         request.r = self.r;
         request.limit = u32::try_from(count).unwrap_or(u32::MAX).min(MAX_CANDIDATES);
         let found = ask(&self.target, &request, timeout).await;
-        let FindResponse { basis, page } = found.map_err(|error| self.explain(error))?;
+        let FindResponse { basis, page, .. } = found.map_err(|error| self.explain(error))?;
         let index = request.index_in(&basis);
         if self
             .search
@@ -158,70 +156,6 @@ impl<T: 'static> Find<T> {
             None => error,
         }
     }
-
-    /// Reads the next candidates. Returns how many of them do not match.
-    async fn confirm(&mut self, count: usize, timeout: Duration) -> Result<usize, Error> {
-        let Some(Search {
-            index,
-            index_hash,
-            request,
-        }) = &self.search
-        else {
-            return Ok(0);
-        };
-        let mut reads = Vec::with_capacity(count);
-        for Candidate { key, .. } in self.unread.iter().take(count) {
-            let target = KeyTarget {
-                key: key.clone(),
-                ..self.target.clone()
-            };
-            let read = match (&self.counted, self.document_type) {
-                (Some(_), _) => {
-                    let field = Pick::Field(index.field.names().to_vec());
-                    Query::new(target, Kind::Map, Part::Excerpt(vec![field]), Ok)
-                }
-                // As with gets, only typed documents are read in slices when they exceed a message.
-                (None, Some(_)) => Query::of_document(&target, Ok),
-                (None, None) => Query::whole(&target, Kind::Map, Ok),
-            };
-            reads.push(read.with_options(self.r, Some(timeout)).into_future());
-        }
-        let mut rejected = 0;
-        for read in join_all(reads).await {
-            let read = match read {
-                Err(error) if !error.is_about_content() || self.counted.is_some() => {
-                    return Err(error);
-                }
-                read => read,
-            };
-            let Some(candidate) = self.unread.pop_front() else {
-                break;
-            };
-            let position = FindCursor {
-                index: *index_hash,
-                from: candidate.passed(self.is_descending),
-            };
-            // Matching comes first, so that only a hit can fail to decode.
-            if read
-                .as_ref()
-                .is_ok_and(|read| !request.confirms(index, &candidate, &read.response.state))
-            {
-                rejected += 1;
-                match self.ready.back_mut() {
-                    Some((_, behind_hit)) => *behind_hit = position,
-                    None => self.position = Some(position),
-                }
-            } else if let Some(counted) = &mut self.counted {
-                counted.insert(candidate.key);
-            } else {
-                let hit = read
-                    .and_then(self.decode)
-                    .map_err(|error| error.of_key(&candidate.key));
-                self.ready.push_back(((candidate.key, hit), position));
-            }
-        }
-        Ok(rejected)
-    }
 }
 
 async fn ask(
@@ -280,6 +214,5 @@ fn timed_out(timeout: Duration, rejected: usize) -> Error {
 
 const OLDER_OWNER: &str = "an owner of the partition key runs 0.6.0, which cannot find within one; \
     upgrade all nodes, and until then find in the whole bucket";
-const READS_AT_ONCE: usize = 32;
 /// A few stale candidates then cost no second request, and the last page is known as such.
 const SPARE_CANDIDATES: usize = 4;

@@ -1,5 +1,7 @@
 //! Reads of one key or field.
 
+mod together;
+
 use std::fmt;
 use std::future::IntoFuture;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use crate::key_target::{KeyTarget, OperationFuture};
 use ring::NodeId;
-use wire::{Durability, Kind, Part, ReadRequest, Request};
+use wire::{Durability, Key, Kind, Part, ReadRequest, ReadResponse, Request};
 
 /// A read, which is sent when awaited.
 #[must_use = "a read does nothing until it is awaited"]
@@ -29,6 +31,8 @@ pub struct Query<T> {
     timeout: Option<Duration>,
     /// Set if the read cannot be sent.
     error: Option<Error>,
+    /// Set if a request for many keys has brought the answer.
+    answer: Option<Box<(NodeId, ReadResponse)>>,
     finish: fn(ReadAnswer) -> Result<T, Error>,
 }
 
@@ -63,6 +67,7 @@ impl<T> Query<T> {
             node: None,
             timeout: None,
             error: None,
+            answer: None,
             finish,
         }
     }
@@ -162,66 +167,71 @@ impl<T> Query<T> {
         self.timeout = Some(timeout);
         self
     }
+
+    pub(crate) fn key(&self) -> &Key {
+        &self.target.key
+    }
+
+    fn check(&self) -> Result<(), Error> {
+        self.error.clone().map_or(Ok(()), Err)?;
+        self.target.key.check()?;
+        wire::check_path(&self.target.path)?;
+        match &self.part {
+            Part::Whole | Part::Estimate | Part::Slice { .. } => {}
+            Part::Excerpt(picks) => wire::check_picks(picks)?,
+            Part::Element(element) => wire::check_element(element)?,
+            Part::Page(page) | Part::Count(page) => page.check()?,
+        }
+        Ok(())
+    }
+
+    fn request(&self, part: Part) -> ReadRequest {
+        ReadRequest {
+            bucket: self.target.bucket.clone(),
+            key: self.target.key.clone(),
+            path: self.target.path.clone(),
+            kind: self.kind,
+            part,
+            r: self.r,
+            local: self.is_local,
+            timeout_ms: 0,
+            pr: self.pr,
+            monotonic: self.is_monotonic,
+            scope: self.target.scope,
+            precedes_removal: self.precedes_removal,
+            durability: self.durability,
+        }
+    }
+
+    fn into_result(self, (node, response): (NodeId, ReadResponse)) -> Result<T, Error> {
+        (self.finish)(ReadAnswer {
+            target: self.target,
+            node,
+            response,
+        })
+    }
 }
 
 impl<T: 'static> IntoFuture for Query<T> {
     type Output = Result<T, Error>;
     type IntoFuture = OperationFuture<T>;
 
-    fn into_future(self) -> Self::IntoFuture {
+    fn into_future(mut self) -> Self::IntoFuture {
+        if let Some(answer) = self.answer.take() {
+            return Box::pin(async move { self.into_result(*answer) });
+        }
         Box::pin(async move {
-            let Self {
-                target,
-                kind,
-                part,
-                r,
-                pr,
-                is_local,
-                is_monotonic,
-                durability,
-                precedes_removal,
-                may_take_slices,
-                node,
-                timeout,
-                error,
-                finish,
-            } = self;
-            error.map_or(Ok(()), Err)?;
-            target.key.check()?;
-            wire::check_path(&target.path)?;
-            match &part {
-                Part::Whole | Part::Estimate | Part::Slice { .. } => {}
-                Part::Excerpt(picks) => wire::check_picks(picks)?,
-                Part::Element(element) => wire::check_element(element)?,
-                Part::Page(page) | Part::Count(page) => page.check()?,
-            }
-            let request = ReadRequest {
-                bucket: target.bucket.clone(),
-                key: target.key.clone(),
-                path: target.path.clone(),
-                kind,
-                part,
-                r,
-                local: is_local,
-                timeout_ms: 0,
-                pr,
-                monotonic: is_monotonic,
-                scope: target.scope,
-                precedes_removal,
-                durability,
-            };
-
-            let (node, response) = if may_take_slices {
-                Box::pin(read_map(&target, request, node, timeout)).await?
+            self.check()?;
+            let part = std::mem::replace(&mut self.part, Part::Whole);
+            let request = self.request(part);
+            let (target, node, timeout) = (&self.target, self.node, self.timeout);
+            let answer = if self.may_take_slices {
+                Box::pin(read_map(target, request, node, timeout)).await?
             } else {
                 let options = CallOptions::read(node.map_or(Route::Owners, Route::Node), timeout);
                 response_of(target.call(options, Request::Read(request)).await?)?
             };
-            finish(ReadAnswer {
-                target,
-                node,
-                response,
-            })
+            self.into_result(answer)
         })
     }
 }
