@@ -33,6 +33,18 @@ async fn the_redis_front_stores_and_increments_a_number() -> anyhow::Result<()> 
     let request = format!("AUTH {TOKEN}\r\nSET n 41\r\nINCR n\r\nGET n\r\nQUIT\r\n");
     let replies = exchange(&cluster, "redis --http 127.0.0.1:0", &request).await?;
     assert_eq!(replies, "+OK\r\n+OK\r\n:42\r\n$2\r\n42\r\n+OK\r\n");
+
+    // Reads that share requests see the earlier writes of their keys, and no later one.
+    let reads = "MGET n a b c d e f g\r\nEXISTS n a b c d e f g";
+    let request = format!("AUTH {TOKEN}\r\n{reads}\r\nSET g 1\r\nDEL n\r\n{reads}\r\nQUIT\r\n");
+    let replies = exchange(&cluster, "redis --http 127.0.0.1:0", &request).await?;
+    let missing = "$-1\r\n".repeat(7);
+    let before = format!("*8\r\n$2\r\n42\r\n{missing}:1\r\n");
+    let after = format!("*8\r\n{missing}$1\r\n1\r\n:1\r\n");
+    assert_eq!(
+        replies,
+        format!("+OK\r\n{before}+OK\r\n:1\r\n{after}+OK\r\n")
+    );
     cluster.finish()
 }
 

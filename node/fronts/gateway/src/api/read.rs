@@ -6,6 +6,7 @@ use axum::Json;
 use axum::extract::{Extension, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{AppendHeaders, IntoResponse, Response};
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -317,8 +318,7 @@ pub(super) async fn read_keys(
     });
     let keys = keys.collect::<Result<Vec<_>, Problem>>()?;
     let bucket = gateway.bucket(&path.bucket).await?;
-    let reads = stream::iter(keys).map(|key| fetch(&gateway, &session, &bucket, key, quorum));
-    let mut reads = reads.buffered(READS_AT_ONCE);
+    let mut reads = fetch_all(&gateway, &session, &bucket, keys, quorum).await;
     let mut entries = Vec::new();
     let mut bytes = 0;
     let mut held = account.map(|account| account.hold(0));
@@ -410,25 +410,55 @@ async fn fetch(
             ttl: ttl.flatten(),
         });
     }
-    let mut query = bucket_in(session, gateway, &bucket.name).state(&key, bucket.kind);
+    let found = query_of(gateway, session, bucket, &key, quorum).await?;
+    Ok(Found::of_mergeable(key, found))
+}
+
+/// Reads keys in their order. Those that are not strong share requests.
+async fn fetch_all<'a>(
+    gateway: &'a Gateway,
+    session: &'a InSession,
+    bucket: &'a BucketProperties,
+    keys: Vec<Key>,
+    quorum: Quorum,
+) -> BoxStream<'a, Result<Found, Problem>> {
+    if bucket.is_strong() {
+        let reads = stream::iter(keys).map(move |key| fetch(gateway, session, bucket, key, quorum));
+        return reads.buffered(READS_AT_ONCE).boxed();
+    }
+    let query = |key| query_of(gateway, session, bucket, key, quorum);
+    let mut queries = Vec::from_iter(keys.iter().map(query));
+    starling::Query::read_together(&mut queries).await;
+    let reads = stream::iter(keys.into_iter().zip(queries));
+    let reads = reads.map(|(key, query)| async { Ok(Found::of_mergeable(key, query.await?)) });
+    reads.buffered(READS_AT_ONCE).boxed()
+}
+
+fn query_of(
+    gateway: &Gateway,
+    session: &InSession,
+    bucket: &BucketProperties,
+    key: &Key,
+    quorum: Quorum,
+) -> starling::Query<starling::Found<Held>> {
+    let mut query = bucket_in(session, gateway, &bucket.name).state(key, bucket.kind);
     if let Some(scope) = quorum.scope {
         query = query.scope(scope.into());
     }
-    let found = quorum
-        .r
-        .into_iter()
-        .fold(query, |query, r| query.r(r))
-        .await?;
-    Ok(Found {
-        key,
-        context: Some(found.context().clone()),
-        version: None,
-        ttl: found.ttl(),
-        state: found.into_value(),
-    })
+    quorum.r.into_iter().fold(query, starling::Query::r)
 }
 
 impl Found {
+    fn of_mergeable(key: Key, found: starling::Found<Held>) -> Self {
+        Self {
+            key,
+            context: Some(found.context().clone()),
+            version: None,
+            ttl: found.ttl(),
+            state: found.into_value(),
+        }
+    }
+
     /// The other kinds have empty contents instead.
     fn is_absent(&self) -> bool {
         match &self.state {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::buckets::Database;
 use super::failure::{Failure, refusal_of};
+use super::gathering::Gathering;
 use super::{Job, Store, pages};
 use crate::commands::{Call, MAY_BE_APPLIED, Writes, run_all};
 use crate::commit::{Commit, Growth, Refusal, Step, Stored, Write};
@@ -123,7 +124,8 @@ impl Batch<'_> {
             }
             let next = match step {
                 Step::ReadWhole => {
-                    let found = self.read(|| bucket.state(key, Kind::Map)).await;
+                    let read = || bucket.state(key, Kind::Map);
+                    let found = self.read(&self.store.whole_reads, read).await;
                     found.map(|found| commit.handle_read(Some(stored(found)), self.missing()))
                 }
                 Step::ReadPages => {
@@ -134,7 +136,8 @@ impl Batch<'_> {
                     Ok(commit.handle_read(None, self.missing()))
                 }
                 Step::ReadExcerpt(ref picks) => {
-                    let found = self.read(|| bucket.excerpt(key, picks.clone())).await;
+                    let read = || bucket.excerpt(key, picks.clone());
+                    let found = self.read(&self.store.excerpt_reads, read).await;
                     found.map(|found| commit.handle_read(found.map(stored), self.missing()))
                 }
                 Step::Write(ref write) => {
@@ -171,7 +174,11 @@ impl Batch<'_> {
     }
 
     /// Reads monotonically. Otherwise a read could see a write in flight, and the next one miss it.
-    async fn read<T: 'static>(&self, query: impl Fn() -> Query<T>) -> Result<T, Error> {
+    async fn read<T: 'static>(
+        &self,
+        others: &Gathering<T>,
+        query: impl Fn() -> Query<T>,
+    ) -> Result<T, Error> {
         let query = || match self.store.forced_r(self.database.maps.name()) {
             Some(r) => query().r(r).scope(Scope::Each),
             None => query(),
@@ -179,6 +186,10 @@ impl Batch<'_> {
         let removes = |call: &Call| matches!(call.writes, Writes::Delete | Writes::Trim);
         if self.calls.iter().all(removes) {
             return query().monotonic().before_removal().await;
+        }
+        // Beside writes, the owners of a partition usually differ, and a shared read is in vain.
+        if self.calls.iter().all(|call| call.writes == Writes::Never) {
+            return others.join(|| query().monotonic()).await.await;
         }
         query().monotonic().await
     }

@@ -7,6 +7,7 @@ mod agreement;
 mod buckets;
 mod commit;
 mod failure;
+mod gathering;
 mod hidden_keys;
 mod jobs;
 mod move_state;
@@ -33,11 +34,12 @@ use crate::settings::Settings;
 pub use agreement::lenient_fronts;
 use buckets::Database;
 use failure::reply_of;
+use gathering::Gathering;
 pub(crate) use move_state::Ending;
 use near_limit::NearLimit;
 use sizes::Sizes;
 pub(crate) use snapshot::Snapshot;
-use starling::Client;
+use starling::{Client, Found, State};
 use views::clock::Stopwatch;
 
 #[derive(Debug)]
@@ -59,6 +61,8 @@ pub(crate) struct Store {
     reads_all_owners: AtomicBool,
     sizes: Mutex<Sizes>,
     near_limit: NearLimit,
+    whole_reads: Gathering<Found<State>>,
+    excerpt_reads: Gathering<Option<Found<State>>>,
     commits: Semaphore,
     script_threads: Semaphore,
 }
@@ -91,6 +95,8 @@ impl Store {
             reads_all_owners: AtomicBool::new(false),
             sizes: Mutex::default(),
             near_limit: NearLimit::default(),
+            whole_reads: Gathering::default(),
+            excerpt_reads: Gathering::default(),
             commits: Semaphore::new(COMMITS_AT_ONCE),
             script_threads: Semaphore::new(SCRIPT_THREADS),
         }
