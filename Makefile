@@ -92,7 +92,7 @@ SIDE_BY_SIDE := --jobs=3 STARLING_SIDE_BY_SIDE=yes
 .PHONY: help demo install package test test-all test-long setup test-programs check format tidy \
 	lint lint-script lean doc quick-build quick-pure quick-real long-build long-pure long-real \
 	unit doctests mutants simulate sim replay past-fixes chaos release-check crates newest upgrade chart gateway redis \
-	deny semver instructions storage vm fuzz fix reference bench drill deaths drill-build bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
+	deny semver instructions storage vm fuzz fix reference bench costs drill deaths drill-build bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
 
 # Most targets compile whole crates once. Incremental data would only cost them time and gigabytes.
 unit simulate: export CARGO_INCREMENTAL = 1
@@ -278,6 +278,9 @@ bench: $(BINARY) ## Starts three nodes, and prints the first tables of docs/perf
 drill-build:
 	$(call step,release build,deploy/setup.sh optimised \
 		cargo build --release --locked --package starling-node --package starling-drill)
+
+costs: drill-build ## Ranks the CPU time of each feature, through each interface, against its floor.
+	$(call step,costs,$(dir $(RELEASED))starling-drill $(BINARY) costs $(dir $(SUMMARY))costs.md)
 
 deaths: drill-build ## Measures what the death of one node costs each kind of request.
 	$(call step,deaths,$(dir $(RELEASED))starling-drill $(BINARY) deaths $(dir $(SUMMARY))deaths.svg)

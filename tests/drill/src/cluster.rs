@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::io::Write;
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use tokio::process::{Child, Command};
 
 use crate::recorder::Recorder;
@@ -19,6 +21,8 @@ pub struct Cluster {
     directory: PathBuf,
     addresses: BTreeMap<u8, SocketAddr>,
     running: BTreeMap<u8, Child>,
+    /// Gateways and Redis fronts.
+    fronts: Vec<Child>,
     recorder: Arc<Recorder>,
 }
 
@@ -40,6 +44,7 @@ impl Cluster {
             directory: directory.to_owned(),
             addresses: BTreeMap::new(),
             running: BTreeMap::new(),
+            fronts: Vec::new(),
             recorder,
         };
         cluster.run("cert ca -d certs").await?;
@@ -105,6 +110,32 @@ impl Cluster {
             .watch(child.id().context("the node has ended")?, data.join("db"));
         self.running.insert(node, child);
         Ok(())
+    }
+
+    /// Starts `starling gateway` or `starling redis`, and returns its address once it listens.
+    pub async fn serve(&mut self, front: &str, token: &str) -> anyhow::Result<SocketAddr> {
+        let (address, file) = (self.free_address()?, format!("{front}.token"));
+        let mut options = File::options();
+        options.write(true).create_new(true).mode(0o600);
+        write!(options.open(self.directory.join(&file))?, "{token}")?;
+        let log = File::create(self.directory.join(format!("{front}.log")))?;
+        let line = format!("{front} --listen {address} --token-file {file} --allow-admin");
+        let mut command = self.command(&line);
+        command.env("STARLING_URL", self.url());
+        self.fronts
+            .push(command.stdout(log.try_clone()?).stderr(log).spawn()?);
+        for _ in 0..SOON {
+            if TcpStream::connect(address).is_ok() {
+                return Ok(address);
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        bail!("starling {front} does not listen")
+    }
+
+    pub fn process_ids(&self) -> Vec<u32> {
+        let servers = self.running.values().chain(&self.fronts);
+        servers.filter_map(Child::id).collect()
     }
 
     /// Sends a signal to a node, and waits until the node has ended.

@@ -1,8 +1,10 @@
 //! `make drill`: takes a cluster with large partitions through the ordinary repairs of its life,
 //! while a steady client checks every answer. Prints a table of the phases, and draws a plot.
-//! `make deaths` measures what the death of one node costs each kind of request.
+//! `make deaths` measures what the death of one node costs each kind of request, and
+//! `make costs` the CPU time of each feature.
 
 mod cluster;
+mod costs;
 mod data;
 mod deaths;
 mod plot;
@@ -23,20 +25,21 @@ use recorder::Recorder;
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let [binary, job, plot] = &arguments[..] else {
-        bail!("Usage: starling-drill BINARY KEYS|deaths PLOT.svg");
+    let [binary, job, output] = &arguments[..] else {
+        bail!("Usage: starling-drill BINARY KEYS|deaths|costs OUTPUT");
     };
-    let plot = std::path::absolute(plot)?;
-    // Beside the plot, because /tmp may be in memory.
-    let parent = plot.parent().context("the plot needs a file name")?;
+    let output = std::path::absolute(output)?;
+    // Beside the output, because /tmp may be in memory.
+    let parent = output.parent().context("the output needs a file name")?;
     let directory = tempfile::Builder::new()
         .prefix("drill-")
         .tempdir_in(parent)?;
     let binary = Path::new(binary);
     let run = async {
         match job.as_str() {
-            "deaths" => deaths::run(binary, directory.path(), &plot).await,
-            keys => drill(binary, directory.path(), keys, &plot).await,
+            "deaths" => deaths::run(binary, directory.path(), &output).await,
+            "costs" => costs::run(binary, directory.path(), &output).await,
+            keys => drill(binary, directory.path(), keys, &output).await,
         }
     };
     let result = tokio::select! {
