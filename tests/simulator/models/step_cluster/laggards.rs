@@ -86,6 +86,35 @@ fn after_absence(events: u64) -> (StepCluster, [NodeId; 3]) {
     (cluster, owners)
 }
 
+#[test]
+fn a_returned_owner_with_clients_pulls_one_part_of_its_backlog_at_a_time() {
+    let steps_to_catch_up = |has_clients: bool| {
+        let (mut cluster, [returned, writer, _]) = after_absence(1);
+        cluster.cut(returned);
+        for sequence in 2..22 {
+            let missed = add(sequence, 500);
+            cluster.coordinate(writer, missed, 2, 0, false).unwrap();
+        }
+        cluster.heal();
+        let before = cluster.clock(returned);
+        let mut steps = 0;
+        for _ in 0..400 {
+            if has_clients {
+                cluster.read(writer, "other").unwrap();
+                cluster.read(returned, "other").unwrap();
+            }
+            cluster.advance_in_steps(1, 10);
+            steps += usize::from(cluster.clock(returned) != before);
+            if cluster.clock(returned) == cluster.clock(writer) {
+                return steps;
+            }
+        }
+        panic!("the owner has not caught up");
+    };
+    assert_eq!(steps_to_catch_up(false), 1);
+    assert!(steps_to_catch_up(true) >= 4);
+}
+
 /// Writes a batch at `writer`, which has not reached `behind` yet. No time passes.
 fn write_ahead_of(cluster: &mut StepCluster, behind: NodeId, writer: NodeId, sequence: u64) {
     cluster.cut(behind);

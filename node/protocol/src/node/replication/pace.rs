@@ -2,7 +2,8 @@
 //!
 //! A node reads or stores one small page at a time, and serves its clients between two pages. If a
 //! client came during a page, the node then rests for a multiple of the time that the page took. So
-//! a light client hardly slows a transfer down, and busy clients keep most of the node.
+//! a light client hardly slows a transfer down, and busy clients keep most of the node. The
+//! parts of a backlog of events have such rests of their own, so that pages cannot starve them.
 //!
 //! With a limit, the operator decides instead. The receiver keeps the limit, because several owners
 //! send to it at a time.
@@ -26,24 +27,45 @@ pub(crate) struct Pace {
     next: Time,
     /// A request is waiting for `next`.
     is_awaited: bool,
+    /// When a pull was last found waiting for a rest to end.
+    pull_waits_since: Option<Time>,
     /// When a client was served last.
     served: Option<Time>,
     /// When a page was sent or received last.
     transferred: Option<Time>,
-    /// A client was served since the last page.
-    has_new_client: bool,
-    /// If the current batch handles a page: the batch's start time, and the rest to take
-    /// afterwards.
-    page: Option<(Time, Rest)>,
-    /// When the next page may be read or stored.
-    next_page: Time,
+    pages: Rests,
+    pulls: Rests,
     /// The store is behind with its compactions.
     pub(crate) compaction_lags: bool,
     /// When pages were last asked for.
     requested: Time,
 }
 
-/// How long a node rests after a page, as a multiple of the time that the page took.
+/// The rests between the steps of one kind of work.
+#[derive(Debug, Default)]
+struct Rests {
+    /// A client was served since the last step.
+    has_new_client: bool,
+    /// If the current batch has a step: the batch's start time, and the rest to take afterwards.
+    step: Option<(Time, Rest)>,
+    next_step: Time,
+}
+
+impl Rests {
+    fn end_batch(&mut self, now: Time) {
+        if let Some((begun, rest)) = self.step.take()
+            && std::mem::take(&mut self.has_new_client)
+        {
+            self.next_step = now.after((now.since(begun) * rest as u32).min(LONGEST_REST));
+        }
+    }
+
+    fn allow_step(&self, now: Time) -> bool {
+        self.step.is_none() && self.next_step <= now
+    }
+}
+
+/// How long a node rests after a step, as a multiple of the time that the step took.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Rest {
     Usual = 2,
@@ -61,33 +83,45 @@ impl Pace {
     /// Notes that a client uses this node.
     pub(crate) fn handle_client(&mut self, now: Time) {
         self.served = self.served.max(Some(now));
-        self.has_new_client = true;
+        self.pages.has_new_client = self.bytes_per_second == 0;
+        self.pulls.has_new_client = true;
     }
 
     /// Notes that the current batch reads or stores a page of a full sync.
     pub(crate) fn handle_page(&mut self, now: Time, rest: Rest) {
         self.transferred = Some(now);
-        self.page = Some((now, rest));
+        self.pages.step = Some((now, rest));
     }
 
-    /// Notes that the current batch has ended, and begins the rest after its page.
+    /// Notes that the current batch stores a part of a backlog.
+    pub(crate) fn handle_pulled(&mut self, now: Time, rest: Rest) {
+        self.pulls.step = Some((now, rest));
+    }
+
+    /// Notes that the current batch has ended, and begins the rests after its steps.
     pub(crate) fn end_batch(&mut self, now: Time) {
-        if let Some((begun, rest)) = self.page.take()
-            && std::mem::take(&mut self.has_new_client)
-            && self.bytes_per_second == 0
-        {
-            self.next_page = now.after((now.since(begun) * rest as u32).min(LONGEST_REST));
-        }
+        self.pages.end_batch(now);
+        self.pulls.end_batch(now);
     }
 
     /// Returns when the next page may be read or stored.
     pub(crate) fn next_page(&self) -> Time {
-        self.next_page
+        self.pages.next_step
     }
 
     /// Returns true if the current batch may read or store a page.
     pub(crate) fn allows_page(&self, now: Time) -> bool {
-        self.page.is_none() && self.next_page <= now
+        self.pages.allow_step(now)
+    }
+
+    /// Returns true if the next part of a backlog may be asked for. Otherwise arms
+    /// [`Pace::poll_timeout`].
+    pub(crate) fn allows_pull(&mut self, now: Time) -> bool {
+        let is_allowed = self.pulls.allow_step(now);
+        if !is_allowed {
+            self.pull_waits_since = Some(now);
+        }
+        is_allowed
     }
 
     /// Returns true if the next page request must wait for compactions. The wait is bounded,
@@ -144,14 +178,17 @@ impl Pace {
         !self.is_awaited
     }
 
-    /// Returns when the rate limit allows the next request; `None` if no request is waiting.
+    /// Returns when a waiting request may go; `None` if no request is waiting.
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
-        self.is_awaited.then_some(self.next)
+        let rested = (self.pull_waits_since).map(|since| since.max(self.pulls.next_step));
+        let allowed = self.is_awaited.then_some(self.next);
+        allowed.into_iter().chain(rested).min()
     }
 
     /// Disarms the timer before a new pass over the pulls that are due.
     pub(crate) fn begin_look(&mut self) {
         self.is_awaited = false;
+        self.pull_waits_since = None;
     }
 
     /// Notes received bytes that count towards the limit.
@@ -238,6 +275,19 @@ mod tests {
         pace.handle_page(at(9), Rest::Usual);
         pace.end_batch(at(12));
         assert!(pace.allows_page(at(12)));
+    }
+
+    #[test]
+    fn a_pull_waits_for_the_rest_after_the_last_part_but_not_for_pages() {
+        let mut pace = Pace::default();
+        after_page(&mut pace, 10, Rest::Usual);
+        assert!(pace.allows_pull(at(10)));
+        pace.handle_pulled(at(10), Rest::Usual);
+        assert!(!pace.allows_pull(at(10)));
+        pace.end_batch(at(14));
+        assert_eq!(pace.poll_timeout(), Some(at(22)));
+        pace.begin_look();
+        assert!(pace.allows_pull(at(22)) && pace.poll_timeout().is_none());
     }
 
     #[test]

@@ -54,6 +54,10 @@ impl Peers {
         self.states.iter().map(|(&peer, state)| (peer, state))
     }
 
+    pub(crate) fn get(&self, peer: &NodeId) -> Option<&PeerState> {
+        self.states.get(peer)
+    }
+
     pub(crate) fn get_mut(&mut self, peer: &NodeId) -> Option<&mut PeerState> {
         self.states.get_mut(peer)
     }

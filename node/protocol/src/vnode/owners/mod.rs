@@ -99,6 +99,16 @@ impl PeerView {
         self.has_more && !self.missing.is_empty()
     }
 
+    /// Returns how many events are left to pull from the peer, at most.
+    pub(crate) fn events_to_pull(&self) -> u64 {
+        self.missing.len()
+    }
+
+    /// Returns true if the peer counted for reads at its last report.
+    pub(crate) fn counts_for_reads(&self) -> bool {
+        self.has_counted == Some(true)
+    }
+
     /// Returns how many events of this clock the owner lacked at the last comparison.
     pub(crate) fn lacks_of(&self, clock: &Clock) -> u64 {
         clock.missing_from(&self.clock).len()

@@ -22,6 +22,7 @@
 //!
 //! All owners still compare clocks across the link, because trimming needs all of them.
 
+mod backlog;
 mod pull_order;
 mod receiver;
 mod refill;
@@ -29,6 +30,7 @@ mod sender;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::base::cost::Cost;
 use crate::base::messages::{Difference, Differences, Fingerprint, PeerRequest, Pulled};
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
@@ -181,11 +183,14 @@ impl AntiEntropy<'_> {
 
     /// Notes that this batch reads or stores a page of a vnode.
     fn begin_page(&mut self, id: VnodeId, now: Time) {
-        let rest = match self.vnodes.topology.lacks_copy(id) {
+        self.pace.handle_page(now, self.rest_for(id));
+    }
+
+    fn rest_for(&self, id: VnodeId) -> Rest {
+        match self.vnodes.topology.lacks_copy(id) {
             true => Rest::Short,
             false => Rest::Usual,
-        };
-        self.pace.handle_page(now, rest);
+        }
     }
 
     /// Starts the pulls and page requests that are due, up to the concurrency limits.
@@ -248,15 +253,7 @@ impl AntiEntropy<'_> {
         }
         let id = vnode.id;
         let relay = self.relay_of(vnode.id);
-        // While clients are active, pull only one backlog from a peer at a time. The peer is then
-        // free while this node stores each part.
-        let is_taken = |(&other, &peer): (&VnodeId, &NodeId)| {
-            self.has_backlog(id, peer) && self.has_backlog(other, peer)
-        };
-        if self.pace.gives_way(now) && busy.iter().any(is_taken) {
-            return None;
-        }
-        let vnode = self.vnodes.get_mut(&id)?;
+        let vnode = self.vnodes.get(&id)?;
         // Before the first page, each trimmed version in a pulled row would leave a gap.
         if vnode.awaits_first_page() {
             return None;
@@ -272,6 +269,10 @@ impl AntiEntropy<'_> {
         }
         peers.sort_by_key(|&(_, is_distant)| is_distant);
         peers.into_iter().find_map(|(peer, is_distant)| {
+            if self.gives_way((id, peer), busy, now) {
+                return None;
+            }
+            let vnode = self.vnodes.get_mut(&id)?;
             // Leave cross-region pulls to the relay for as long as the relay makes progress.
             if let Some(relay) = relay.filter(|_| is_distant && source != Some(peer)) {
                 let since = vnode
@@ -423,6 +424,9 @@ impl AntiEntropy<'_> {
             self.pulls
                 .refill
                 .advance(batch.now.time, bundle.rows.len(), 0);
+        }
+        if matches!(call.purpose, Purpose::Pull(_)) && bundle.events.len() > Cost::MAX_CHEAP_WORK {
+            self.pace.handle_pulled(batch.now.time, self.rest_for(id));
         }
         let absorbed =
             self.replication()

@@ -66,16 +66,12 @@ impl WantedRun {
 }
 
 impl AntiEntropy<'_> {
-    /// Returns the limits for the answer to a pull. Clients wait while an answer is built, so a
-    /// backlog goes in small parts, unless the round trips would then take longer than the work.
-    pub(crate) fn limits_of(&mut self, peer: NodeId, pull: &Pull, now: Time) -> Limits {
+    /// Returns the limits for the answer to a pull. A backlog goes in parts.
+    pub(crate) fn limits_of(&self, peer: NodeId, pull: &Pull, now: Time) -> Limits {
         let mut limits = self.config.limits.clone();
-        let most = limits.events_per_pull;
-        // A confirmation relies on getting up to `most` events in one answer.
-        if pull.want.len() > most as u64 {
-            let least = most.div_ceil(self.pace.parts(now) as usize);
-            let for_link = self.peers.get_mut(&peer).map(|peer| peer.run_size.events());
-            limits.events_per_pull = for_link.unwrap_or(0).clamp(least, most);
+        // A confirmation relies on getting up to `events_per_pull` events in one answer.
+        if pull.want.len() > limits.events_per_pull as u64 {
+            limits.events_per_pull = self.events_per_part(peer, now);
         }
         limits
     }
