@@ -159,7 +159,7 @@ fn name(request: &Request) -> &'static str {
         Request::Read(read) => name_of_read(read),
         Request::ReadMany(_) => "read_many",
         Request::Scan(_) => "scan",
-        Request::Keys(_) | Request::Leases(_) => "keys",
+        Request::Keys(_) | Request::Entries(_) | Request::Leases(_) => "keys",
         Request::Strong(strong) => strong.action.name(),
         Request::Backup(_) => "backup",
         Request::Write(_) | Request::Load(_) => "write",

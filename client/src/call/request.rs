@@ -56,6 +56,7 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         Request::ReadMany(many) => PartitionKey(&many.first.key.partition),
         Request::Scan(scan) => PartitionKey(&scan.partition),
         Request::Keys(keys) | Request::Leases(keys) => RingPartition(keys.ring_partition),
+        Request::Entries(entries) => RingPartition(entries.keys.ring_partition),
         Request::Restore(restore) => PartitionKey(restore.partition_key()),
         Request::Sample(sample) => RingPartition(sample.ring_partition),
         Request::Write(write) | Request::Load(LoadRequest { first: write, .. }) => {

@@ -30,6 +30,7 @@ mod contention;
 mod contents;
 mod decoders;
 mod duration;
+mod entries;
 mod excerpt;
 mod expiry;
 mod failure;
@@ -85,6 +86,7 @@ pub use codec::{
 pub use contention::Contention;
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, format_duration, parse_duration};
+pub use entries::{EntriesRequest, EntriesResponse, EntryForm, Held, ListedKey};
 pub use excerpt::{COUNT_FIELD, Pick, Requirement, hash_of_value};
 pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
 pub use failure::{Failure, FailureCode, FailureKind, Outcome};

@@ -7,6 +7,7 @@ use super::access::AccessRequest;
 use super::backup::{BackupRequest, LoadRequest};
 use super::buckets::{BucketChange, BucketSetting, SampleRequest};
 use super::contents::ContentsRequest;
+use super::entries::EntriesRequest;
 use super::excerpt::{Pick, Requirement};
 use super::expiry::KeyExpiry;
 use super::find::FindRequest;
@@ -92,6 +93,8 @@ pub enum Request {
     Scan(ScanRequest),
     /// Lists the keys of a bucket.
     Keys(KeysRequest),
+    /// Lists the keys of a bucket with their contents.
+    Entries(EntriesRequest),
     /// Changes keys.
     Write(WriteRequest),
     /// Returns the layout, the members and the buckets, for routing.
@@ -207,6 +210,7 @@ impl Request {
             Self::ReadMany(many) => &many.first.bucket,
             Self::Scan(scan) => &scan.bucket,
             Self::Keys(keys) | Self::Leases(keys) => &keys.bucket,
+            Self::Entries(entries) => &entries.keys.bucket,
             Self::Strong(strong) => &strong.bucket,
             Self::Watch(watch) => &watch.bucket,
             Self::Find(find) => &find.bucket,

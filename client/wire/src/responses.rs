@@ -5,6 +5,7 @@ use serde_bytes::ByteBuf;
 
 use super::backup::BackupResponse;
 use super::buckets::{BucketDetails, Sample};
+use super::entries::EntriesResponse;
 use super::find::{FindResponse, Index};
 use super::index_definition::IndexDefinition;
 use super::traffic::TrafficReport;
@@ -23,6 +24,8 @@ pub enum Response {
     Scanned(ScanResponse),
     /// A page of a bucket's keys.
     Keys(KeysResponse),
+    /// A page of a bucket's keys with their contents.
+    Entries(EntriesResponse),
     /// The result of a write.
     Written(WriteResponse),
     /// The map of the cluster.

@@ -376,7 +376,7 @@ fn access_requests(spare: &CertificateFiles) -> anyhow::Result<[AccessRequest; 8
     ])
 }
 
-fn reads() -> [Request; 7] {
+fn reads() -> [Request; 8] {
     let bucket = || "carts".to_owned();
     let key = || Key::from("ada");
     let kind = Kind::Value;
@@ -410,16 +410,23 @@ fn reads() -> [Request; 7] {
         timeout_ms,
         scope: starling::Scope::Local,
     };
+    let keys = KeysRequest {
+        bucket: bucket(),
+        ring_partition: 0,
+        cursor: None,
+        r,
+        timeout_ms,
+        scope: starling::Scope::Local,
+    };
     [
         Request::Read(read.clone()),
         Request::Scan(scan.clone()),
-        Request::Keys(KeysRequest {
-            bucket: bucket(),
-            ring_partition: 0,
-            cursor: None,
-            r,
-            timeout_ms,
-            scope: starling::Scope::Local,
+        Request::Keys(keys.clone()),
+        Request::Entries(starling::wire::EntriesRequest {
+            keys,
+            kind,
+            form: starling::wire::EntryForm::State,
+            limit: 1,
         }),
         Request::Contents(ContentsRequest {
             bucket: bucket(),

@@ -22,6 +22,7 @@ pub(super) fn name(request: &Request) -> &'static str {
         Request::ReadMany(_) => "read many keys",
         Request::Scan(_) => "scan",
         Request::Keys(_) => "list keys",
+        Request::Entries(_) => "list keys with their contents",
         Request::Find(_) => "find",
         Request::Indexes { .. } | Request::IndexDefinitions { .. } => "`index list`: definitions",
         Request::Watch(_) => "watch",

@@ -187,6 +187,5 @@ fn page_request(target: &KeyTarget, kind: Kind, part: fn(Page) -> Part) -> PageR
     })
 }
 
-/// The default page size for the fields of a map. A node reads at least this many rows for a page,
-/// so smaller pages would cost the same.
+/// The default page size for the fields of a map. A node reads up to this many rows for a page.
 const FIELDS_PAGE: u32 = 4_096;

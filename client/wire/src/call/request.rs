@@ -121,6 +121,7 @@ fn set_times(request: &mut Request, timeout: Duration, age: Option<Duration>) {
         Request::ReadMany(many) => many.first.timeout_ms = allowed_ms,
         Request::Scan(scan) => scan.timeout_ms = allowed_ms,
         Request::Keys(keys) | Request::Leases(keys) => keys.timeout_ms = allowed_ms,
+        Request::Entries(entries) => entries.keys.timeout_ms = allowed_ms,
         Request::Find(find) => find.timeout_ms = allowed_ms,
         Request::Sample(sample) => sample.timeout_ms = allowed_ms,
         Request::Watch(watch) => watch.timeout_ms = allowed_ms.saturating_sub(watch.wait_ms).max(1),

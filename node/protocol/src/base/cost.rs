@@ -35,9 +35,12 @@ impl Cost {
 
     pub(crate) fn of_read(selection: &Selection) -> Self {
         match selection {
-            Selection::Keys { .. } | Selection::Sample(_) | Selection::Names { .. } => Self::PAGE,
+            Selection::Keys { .. }
+            | Selection::Entries(_)
+            | Selection::Sample(_)
+            | Selection::Names { .. } => Self::PAGE,
             // The limit of a range says little, because most ranges end long before it.
-            Selection::Range(_) => Self::of_rows(4),
+            Selection::Range(_) | Selection::Page(..) => Self::of_rows(4),
             Selection::Excerpt(excerpt) if excerpt.counted_at_ms().is_some() => Self::of_rows(4),
             Selection::Key(_) | Selection::Row(_) | Selection::Excerpt(_) => Self::of_rows(1),
         }

@@ -23,7 +23,8 @@ pub(crate) fn answer(
     answered: u8,
 ) -> ReadDone {
     let (reverse, is_listing, map_depth) = match &operation.selection {
-        Selection::Range(range) => (range.reverse, false, None),
+        Selection::Range(range) | Selection::Page(range, _) => (range.reverse, false, None),
+        Selection::Entries(_) => (false, false, None),
         Selection::Keys { .. } => (false, true, None),
         Selection::Key(_) | Selection::Row(_) | Selection::Sample(_) | Selection::Excerpt(_) => {
             (false, false, None)

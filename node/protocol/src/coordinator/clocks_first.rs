@@ -8,6 +8,9 @@
 //! Rows reflect every event in their replica's clock. If the local clock covers a peer's clock,
 //! that peer's rows would add nothing to the join. The local read comes last, so that a write still
 //! in transit rarely forces the fallback.
+//!
+//! A page of keys or fields also needs each of its versions in the clock of every peer. Any other
+//! version may be unconfirmed (`unconfirmed.rs`), which only the rows of the peers can tell.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +19,9 @@ use crate::coordinator::answer::answer;
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::read::Read;
+use crate::coordinator::read_repair::dots;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation};
+use crate::mutants::mutant;
 use common::time::Time;
 use crdt::Clock;
 use ring::NodeId;
@@ -31,8 +36,8 @@ pub(crate) struct ClocksFirst {
     fallback: Option<Box<Read>>,
     /// The peers whose clocks have not arrived.
     awaited: NodeSet,
-    /// The join of the clocks received so far.
-    seen: Clock,
+    /// The clocks received so far.
+    clocks: Vec<Clock>,
     own: Option<RowsRead>,
     /// The fallback must take over: an owner failed, is catching up, is too slow, or has events
     /// that this node lacks.
@@ -75,7 +80,7 @@ impl ClocksFirst {
             fallback: Some(fallback),
             has_failed: awaited.is_empty(),
             awaited,
-            seen: Clock::default(),
+            clocks: Vec::new(),
             own: None,
         }
     }
@@ -93,10 +98,10 @@ impl ClocksFirst {
             return;
         };
         if from == self.here {
-            self.has_failed |= !rows.clock.covers(&self.seen);
+            self.has_failed |= !self.clocks.iter().all(|peer| self.suffices(&rows, peer));
             self.own = Some(rows);
         } else if self.awaited.remove(from) {
-            self.seen.join(rows.clock.dots());
+            self.clocks.push(rows.clock);
             if self.awaited.is_empty() {
                 let request = self.operation.request(None);
                 out.read(
@@ -108,6 +113,14 @@ impl ClocksFirst {
                 );
             }
         }
+    }
+
+    /// Returns true if the rows of a peer with this clock cannot change the answer.
+    fn suffices(&self, own: &RowsRead, peer: &Clock) -> bool {
+        mutant!(PageShowsUnconfirmed => return own.clock.covers(peer));
+        let selection = &self.operation.selection;
+        let is_page = matches!(selection, Selection::Page(..) | Selection::Entries(_));
+        own.clock.covers(peer) && (!is_page || dots(own).all(|(_, dot)| peer.contains(dot)))
     }
 
     /// Handles the expiry of the timer from [`ClocksFirst::poll_timeout`].

@@ -159,6 +159,8 @@ impl Outbox {
             Selection::Key(_) | Selection::Row(_) => Some(now).filter(|_| read.durable.is_none()),
             // The duration of a page depends on its size more than on the peer.
             Selection::Range(_)
+            | Selection::Page(..)
+            | Selection::Entries(_)
             | Selection::Keys { .. }
             | Selection::Sample(_)
             | Selection::Excerpt(_)

@@ -159,7 +159,8 @@ pub(super) fn unconfirmed_versions(
     mutant!(DoubtfulVersionShown => return unconfirmed);
     let reverse = match &operation.selection {
         Selection::Key(_) | Selection::Row(_) | Selection::Excerpt(_) => false,
-        Selection::Range(range) => range.reverse,
+        Selection::Entries(_) => false,
+        Selection::Range(range) | Selection::Page(range, _) => range.reverse,
         // Each owner picks different rows, so the replies cannot be compared.
         Selection::Keys { .. } | Selection::Sample(_) | Selection::Names { .. } => {
             return unconfirmed;

@@ -142,7 +142,12 @@ impl Accounts {
             self.shared.samples().add(now, answered);
         }
         if let Some(quota) = account.quota {
-            lock(&self.shared.quotas).count_response(now, who, quota, bytes);
+            let mut quotas = lock(&self.shared.quotas);
+            quotas.count_response(now, who, quota, bytes);
+            if let Response::Entries(page) = response {
+                // The request itself has paid for one key.
+                quotas.count_requests(now, who, quota, page.entries.len().saturating_sub(1));
+            }
         }
     }
 }

@@ -14,9 +14,9 @@ use crdt::kinds::{Leaf, hll};
 use crdt::{Clock, Context, OpId};
 use protocol::messages::codec::{decode, decode_reply, encode};
 use protocol::messages::{
-    Absorb, Again, CompareKeys, CopyJournal, Cursor, Examine, Fingerprint, Grant, GroupReply, Kept,
-    KeyGroup, KeyedRow, PeerReply, PeerRequest, Pull, PullKey, Range, ReadRows, Refusal, Relay,
-    Replicate, Selection, StrongCall, StrongCommand, Sync, Vote,
+    Absorb, Again, CompareKeys, CopyJournal, Cursor, EntryRange, Examine, Fingerprint, Grant,
+    GroupReply, Kept, KeyGroup, KeyedRow, PageLimit, PeerReply, PeerRequest, Pull, PullKey, Range,
+    ReadRows, Refusal, Relay, Replicate, Selection, StrongCall, StrongCommand, Sync, Vote,
 };
 use protocol::storage::{Source, Table, decode_keyed};
 use protocol::vnode::{Action, Command, Sending};
@@ -331,7 +331,7 @@ fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
     ]
 }
 
-fn reads(cluster: &StepCluster) -> [PeerRequest; 7] {
+fn reads(cluster: &StepCluster) -> [PeerRequest; 10] {
     let prefix = cluster.prefix("list");
     let range = || Range {
         from: prefix.as_bytes().to_vec().into(),
@@ -353,6 +353,14 @@ fn reads(cluster: &StepCluster) -> [PeerRequest; 7] {
             bucket: BucketId(1),
             range: range(),
         },
+        Selection::Page(range(), PageLimit::Keys(1)),
+        Selection::Page(range(), PageLimit::Fields { most: 1, depth: 0 }),
+        Selection::Entries(Box::new(EntryRange {
+            bucket: BucketId(1),
+            range: range(),
+            most_keys: 2,
+            with_values: false,
+        })),
         Selection::Sample(range()),
         Selection::Excerpt(Box::new(excerpt)),
         Selection::Names {

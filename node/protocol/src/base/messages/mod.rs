@@ -28,6 +28,7 @@ mod excerpt;
 mod full_sync;
 mod key_comparison;
 mod need;
+mod page_limit;
 mod reading;
 mod shortened;
 mod strong;
@@ -53,7 +54,9 @@ pub use full_sync::{Cursor, Page, Run, Sync};
 pub(crate) use key_comparison::hash_of_clock;
 pub use key_comparison::{CompareKeys, GroupReply, KeyGroup};
 pub use need::Need;
-pub use reading::{Range, ReadRows, RowsRead, Selection};
+pub use page_limit::PageLimit;
+pub(crate) use page_limit::{PageCount, key_before_boundary};
+pub use reading::{EntryRange, Range, ReadRows, RowsRead, Selection};
 pub(crate) use shortened::{ExpandsArchives, name_in};
 pub use strong::{
     Standing, StrongCall, StrongCommand, StrongError, StrongFailure, StrongReply, Vote,

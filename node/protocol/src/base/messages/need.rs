@@ -24,10 +24,9 @@ impl Need {
     pub(crate) fn of_read(selection: &Selection) -> Option<Box<Self>> {
         if let Some(key) = selection.key() {
             Some(Self::new(key.as_bytes(), &key.end(), false))
-        } else if let Selection::Range(range) = selection {
-            Some(Self::new(&range.from, &range.to, false))
         } else {
-            None
+            let range = selection.range()?;
+            Some(Self::new(&range.from, &range.to, false))
         }
     }
 

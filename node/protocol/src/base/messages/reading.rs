@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use crate::base::keys::{KeyPrefix, RowKey, bucket_of, token_of};
-use crate::base::messages::{EntryCount, Excerpt, KeyedRow, encoded};
+use crate::base::messages::{EntryCount, Excerpt, KeyedRow, PageLimit, encoded};
 use crdt::Clock;
 use crdt::dots::DotSet;
 use ring::{BucketId, Token, VnodeId};
@@ -19,6 +19,10 @@ pub enum Selection {
     Row(#[serde(with = "encoded")] RowKey),
     /// The rows of a range of keys.
     Range(Range),
+    /// The rows of a range, up to a number of keys or fields. Needs format 9.
+    Page(Range, PageLimit),
+    /// All rows of some keys of one bucket. Needs format 9.
+    Entries(Box<EntryRange>),
     /// The keys of one bucket in a range. For each, the first row with a version, without its
     /// value.
     Keys {
@@ -61,6 +65,27 @@ impl Selection {
         matches!(self, Self::Range(range) if range.from == range.to)
     }
 
+    /// Returns the range of a selection whose replies have every selected row up to their end, so
+    /// that a missing row was removed.
+    pub fn range(&self) -> Option<&Range> {
+        match self {
+            Self::Range(range) | Self::Page(range, _) => Some(range),
+            Self::Entries(entries) => Some(&entries.range),
+            Self::Key(_)
+            | Self::Row(_)
+            | Self::Keys { .. }
+            | Self::Sample(_)
+            | Self::Names { .. }
+            | Self::Excerpt(_) => None,
+        }
+    }
+
+    /// Returns the bucket of a selection that steps over the rows of other buckets.
+    pub(crate) fn listed_bucket(&self) -> Option<BucketId> {
+        let is_listing = matches!(self, Self::Keys { .. } | Self::Entries(_));
+        is_listing.then(|| self.bucket()).flatten()
+    }
+
     pub(crate) fn excerpt(&self) -> Option<&Excerpt> {
         let Self::Excerpt(excerpt) = self else {
             return None;
@@ -74,8 +99,11 @@ impl Selection {
             Self::Key(prefix) => Some(prefix.clone()),
             Self::Row(key) => Some(key.prefix()),
             Self::Excerpt(excerpt) => Some(excerpt.key.clone()),
-            Self::Keys { .. } => None,
-            Self::Range(range) | Self::Sample(range) | Self::Names { range, .. } => {
+            Self::Keys { .. } | Self::Entries(_) => None,
+            Self::Range(range)
+            | Self::Page(range, _)
+            | Self::Sample(range)
+            | Self::Names { range, .. } => {
                 KeyPrefix::at_start_of(&range.from).filter(|key| range.to[..] <= key.end()[..])
             }
         }
@@ -88,7 +116,11 @@ impl Selection {
             Self::Row(key) => key.bucket(),
             Self::Excerpt(excerpt) => bucket_of(excerpt.key.as_bytes()),
             Self::Keys { bucket, .. } => Some(*bucket),
-            Self::Range(range) | Self::Sample(range) | Self::Names { range, .. } => {
+            Self::Entries(entries) => Some(entries.bucket),
+            Self::Range(range)
+            | Self::Page(range, _)
+            | Self::Sample(range)
+            | Self::Names { range, .. } => {
                 let place = |key: &[u8]| token_of(key).zip(bucket_of(key));
                 let first = place(&range.from).filter(|&first| Some(first) == place(&range.to));
                 first.map(|(_, bucket)| bucket)
@@ -109,6 +141,17 @@ pub struct Range {
     /// The maximum number of rows. `None` returns all rows, or a refusal if the reply would exceed
     /// the message size limit.
     pub limit: Option<u32>,
+}
+
+/// The keys of one bucket in a range, which is read forwards.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EntryRange {
+    pub bucket: BucketId,
+    /// The range does not begin within a key of the bucket.
+    pub range: Range,
+    pub most_keys: u32,
+    /// Whether values and registers keep their bodies.
+    pub with_values: bool,
 }
 
 /// Reads rows of a vnode.
@@ -154,7 +197,8 @@ pub struct RowsRead {
     pub clock: Clock,
     /// The vnode is catching up, so the answer must not count towards r.
     pub catching_up: bool,
-    /// The last key that a truncated reply covers; `None` for a complete reply.
+    /// The last row key, or [boundary](PageLimit) between keys, that a truncated reply covers;
+    /// `None` for a complete reply.
     pub until: Option<ByteBuf>,
     /// For a sample, the hash bound below which all rows are included. In a map, the hash is of the
     /// field's name.

@@ -2,7 +2,7 @@
 
 use crate::base::messages::{
     CopyJournal, Fitness, Kept, Outlook, OwnFitness, PeerReply, PeerRequest, Pull, PullKey,
-    ReadRows, Refusal, Replicate, RowsRead, Selection,
+    ReadRows, Refusal, Replicate, RowsRead,
 };
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
@@ -192,7 +192,7 @@ impl VnodeManager {
             return Ok(Err(Refusal::DiskFull));
         }
         batch.log(self.durability_of(read));
-        if let Selection::Keys { .. } = read.selection {
+        if read.selection.listed_bucket().is_some() {
             // Listings use the bucket index, which must include this batch's earlier writes.
             self.vnodes.update_bucket_indexes(&mut batch.stage)?;
         }

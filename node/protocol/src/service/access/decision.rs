@@ -228,6 +228,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Read(read) => ("read", reads(&read.bucket)),
         Request::ReadMany(many) => ("read", reads(&many.first.bucket)),
         Request::Scan(scan) => ("scan", reads(&scan.bucket)),
+        Request::Entries(entries) => ("keys", reads(&entries.keys.bucket)),
         Request::Keys(keys) | Request::Leases(keys) => ("keys", reads(&keys.bucket)),
         Request::Watch(watch) => ("watch", reads(&watch.bucket)),
         Request::Find(find) => ("find", reads(&find.bucket)),

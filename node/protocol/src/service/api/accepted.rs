@@ -3,6 +3,7 @@
 
 use serde_bytes::ByteBuf;
 
+use super::entries::EntryPage;
 use super::failure::Work;
 use super::fields::FieldPage;
 use super::kinds::StateQuery;
@@ -135,6 +136,8 @@ pub(super) enum Answer {
     Scan(ScanPage),
     /// The keys of a bucket.
     Keys(Listing),
+    /// The keys of a bucket with their contents.
+    Entries(EntryPage),
     /// The number of a bucket's keys in a part of the ring.
     Sample(SampleQuery),
     /// The result of a write.

@@ -105,6 +105,7 @@ impl ClientApi {
             | Response::ReadMany(_)
             | Response::Scanned(_)
             | Response::Keys(_)
+            | Response::Entries(_)
             | Response::Written(_)
             | Response::Bucket(_)
             | Response::BucketDetails(_)

@@ -110,7 +110,11 @@ fn is_same_field(a: &RowKey, b: &RowKey) -> bool {
     a.leaf() == b.leaf() && a.path() == b.path()
 }
 
-fn changes(query: StateQuery, rows: &BTreeMap<RowKey, Row>) -> Result<Vec<Content>, Failure> {
+/// Returns the changes that would create these rows of one key.
+pub(super) fn changes(
+    query: StateQuery,
+    rows: &BTreeMap<RowKey, Row>,
+) -> Result<Vec<Content>, Failure> {
     let visible = visible_rows(query.now_ms, rows.iter());
     let mut contents: Vec<Content> = Vec::new();
     for rows in visible.chunk_by(|(a, _), (b, _)| is_same_field(a, b)) {

@@ -3,6 +3,7 @@
 use super::accepted::{Accepted, Answer, NodeTask, ResponseFormat, TtlReport};
 use super::client_api::ClientApi;
 use super::contents::contents;
+use super::entries::fit_into_quota;
 use super::excerpt::excerpt_response;
 use super::expiry::check_time;
 use super::keys::keys;
@@ -34,7 +35,8 @@ impl ClientApi {
         admit: impl FnOnce(&Request, &Decision<'_>) -> Result<(), Failure>,
     ) -> Accepted {
         let accept = || {
-            let request = Request::decode(bytes).map_err(|error| failure::undecodable(&error))?;
+            let mut request =
+                Request::decode(bytes).map_err(|error| failure::undecodable(&error))?;
             let policy = self.policy().ok_or_else(|| self.without_cluster())?;
             let decision = policy.decide(requester, &request);
             if decision.verdict != Verdict::Allowed
@@ -53,7 +55,11 @@ impl ClientApi {
             if let Verdict::Denied(lack) = &decision.verdict {
                 return Err(failure::denied(&requester.role, lack));
             }
+            let quota = decision.quota;
             drop(decision);
+            if let (Request::Entries(entries), Some(quota)) = (&mut request, quota) {
+                fit_into_quota(entries, quota);
+            }
             let role = &requester.role;
             let reads = |bucket| policy.grants(role, Right::Read, bucket);
             let may_read = policy.is_unrestricted(role) || request.bucket().is_some_and(reads);
@@ -83,6 +89,7 @@ impl ClientApi {
             Request::ReadMany(many) => self.accept_read_many(now, *many),
             Request::Scan(scan) => self.accept_scan(now, &scan),
             Request::Keys(keys) => self.accept_keys(now, &keys, StrongRow::Value),
+            Request::Entries(entries) => self.accept_entries(now, &entries),
             Request::Leases(keys) => self.accept_keys(now, &keys, StrongRow::Lease),
             Request::Strong(strong) => self.accept_strong(now, strong),
             Request::CreateStrongBucket { name, n } => self.accept_strong_bucket(name, n),
@@ -161,6 +168,9 @@ impl ClientApi {
             (Answer::Keys(listing), OperationResult::Read(done)) => self
                 .cluster()
                 .and_then(|cluster| keys(cluster, *listing, done)),
+            (Answer::Entries(page), OperationResult::Read(done)) => {
+                self.entries_response(*page, done)
+            }
             (Answer::Sample(query), OperationResult::Read(done)) => sample(*query, done),
             (Answer::Contents(query), OperationResult::Read(done)) => contents(*query, done),
             (

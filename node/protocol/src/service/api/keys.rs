@@ -27,17 +27,9 @@ impl ClientApi {
         let cluster = self.serving()?;
         let bucket = cluster.bucket(&keys.bucket)?;
         let vnode = self.own_vnode(bucket.n, keys.ring_partition)?;
-        let (start, to) = data_range(vnode, cluster.ring.layout().q_bits());
-        let cursor = keys.cursor.as_ref();
-        let cursor = cursor.map(|cursor| position(cluster, bucket.storage_id(), cursor));
         let selection = Selection::Keys {
             bucket: bucket.storage_id(),
-            range: Range {
-                from: ByteBuf::from(cursor.transpose()?.unwrap_or_default().max(start)),
-                to: ByteBuf::from(to),
-                reverse: false,
-                limit: None,
-            },
+            range: rest_of_partition(cluster, bucket.storage_id(), vnode, keys)?,
         };
         if bucket.is_strong() && keys.r.is_some() {
             return Err(failure::strong_without_r());
@@ -83,6 +75,44 @@ impl ClientApi {
     }
 }
 
+/// Returns the rows of a vnode from the cursor of a listing on.
+pub(super) fn rest_of_partition(
+    cluster: &ClusterView,
+    bucket: BucketId,
+    vnode: VnodeId,
+    keys: &KeysRequest,
+) -> Result<Range, Failure> {
+    let (start, to) = data_range(vnode, cluster.ring.layout().q_bits());
+    let cursor = keys.cursor.as_ref();
+    let cursor = cursor.map(|cursor| position(cluster, bucket, cursor));
+    Ok(Range {
+        from: ByteBuf::from(cursor.transpose()?.unwrap_or_default().max(start)),
+        to: ByteBuf::from(to),
+        reverse: false,
+        limit: None,
+    })
+}
+
+/// Returns the cursor of a listing that continues at this row key.
+pub(super) fn seal_position(
+    cluster: &ClusterView,
+    bucket: BucketId,
+    position: &[u8],
+) -> Result<ByteBuf, Failure> {
+    let sealed = cluster.tokens.seal_cursor(bucket, position);
+    let sealed = sealed.ok_or_else(|| failure::unshowable("a cursor cannot be encrypted"));
+    sealed.map(ByteBuf::from)
+}
+
+/// Returns a key as its client names it.
+pub(super) fn key_of(prefix: &KeyPrefix) -> Key {
+    let (partition, sort) = prefix.keys();
+    Key {
+        partition: ByteBuf::from(partition),
+        sort: ByteBuf::from(sort),
+    }
+}
+
 /// Returns the row key at which a listing continues.
 fn position(cluster: &ClusterView, bucket: BucketId, cursor: &[u8]) -> Result<Vec<u8>, Failure> {
     // With cursors of its own choice, a client could find the keys of other buckets by bisection.
@@ -116,25 +146,15 @@ pub(super) fn keys(
         .iter()
         .filter(|(key, row)| key.strong() == rows && is_visible(row));
     let prefixes: BTreeSet<KeyPrefix> = rows.map(|(key, _)| key.prefix()).collect();
-    let keys = prefixes.iter().map(|prefix| {
-        let (partition, sort) = prefix.keys();
-        Key {
-            partition: ByteBuf::from(partition),
-            sort: ByteBuf::from(sort),
-        }
-    });
     // A step may end among the rows of a key. If that key is listed, the next step must not list it
     // again.
     let next = done.until.map(|until| match prefixes.last() {
         Some(listed) if until.starts_with(listed.as_bytes()) => listed.end(),
         _ => successor(&until),
     });
-    let next = next.map(|position| {
-        let sealed = cluster.tokens.seal_cursor(bucket, &position);
-        sealed.ok_or_else(|| failure::unshowable("a cursor cannot be encrypted"))
-    });
+    let next = next.map(|position| seal_position(cluster, bucket, &position));
     Ok(Response::Keys(KeysResponse {
-        keys: keys.collect(),
-        next: next.transpose()?.map(ByteBuf::from),
+        keys: prefixes.iter().map(key_of).collect(),
+        next: next.transpose()?,
     }))
 }

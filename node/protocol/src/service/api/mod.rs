@@ -22,6 +22,7 @@ mod contents;
 mod cursor;
 mod dispatch;
 mod edits;
+mod entries;
 mod excerpt;
 mod expiry;
 pub(crate) mod failure;

@@ -41,7 +41,7 @@ impl ClientApi {
             Part::Excerpt(picks) if read.path.is_empty() => {
                 Selection::Excerpt(self.excerpt_to_read(now, &location, picks)?)
             }
-            part => field.selection(&location.prefix, part)?,
+            part => field.selection(&location, part)?,
         };
         let query = StateQuery {
             depth: path.names().len(),
@@ -64,9 +64,10 @@ impl ClientApi {
                 session = earlier.seen();
                 Answer::Slice(query, Box::new(earlier))
             }
-            (Part::Page(page) | Part::Count(page), Selection::Range(range))
-                if read.kind == Kind::Map =>
-            {
+            (
+                Part::Page(page) | Part::Count(page),
+                Selection::Range(range) | Selection::Page(range, _),
+            ) if read.kind == Kind::Map => {
                 let key = location.prefix.clone();
                 let range = range.clone();
                 let page = FieldPage::new(key, path, range, page.limit, query);

@@ -59,6 +59,7 @@ impl RequestSummary {
             Request::Keys(keys) | Request::Leases(keys) => {
                 Some(Self::new("keys", &keys.bucket, b"", b""))
             }
+            Request::Entries(entries) => Some(Self::new("keys", &entries.keys.bucket, b"", b"")),
             Request::Restore(restore) => Some(Self::new(
                 "restore",
                 &restore.bucket,

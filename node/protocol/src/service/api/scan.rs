@@ -8,16 +8,18 @@ use super::accepted::{Accepted, Answer, ScanPage};
 use super::client_api::{ClientApi, ClusterView};
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
+use super::keys::key_of;
 use super::kinds::{StateQuery, fingerprint_of, is_one_row, state, visible_rows};
 use super::location::deadline;
 use super::selection::keys_of_scan;
 use crate::base::keys::{KeyPrefix, RowKey};
-use crate::base::messages::Selection;
+use crate::base::messages::key_before_boundary;
 use crate::coordinator::{
     ClientOperation, OperationError, ReadDone, ReadOperation, context_of_reader,
 };
 use common::time::Moment;
 use crdt::{Context, Row};
+use ring::BucketId;
 use wire::{Failure, FailureCode, Key, Response, ScanRequest, ScanResponse, ScannedKey};
 
 impl ClientApi {
@@ -31,7 +33,7 @@ impl ClientApi {
         scan.page
             .check()
             .map_err(|error| failure::of_limit(&error))?;
-        let selection = Selection::Range(keys_of_scan(&location, scan));
+        let selection = keys_of_scan(&location, scan);
         let vnode = location.vnode;
         let r = location.read_quorum(scan.r)?;
         let deadline = deadline(now, scan.timeout_ms)?;
@@ -63,16 +65,14 @@ impl ClientApi {
         done: Result<ReadDone, OperationError>,
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
-        let mut by_key: BTreeMap<KeyPrefix, BTreeMap<RowKey, Row>> = BTreeMap::new();
-        for (key, row) in done.rows {
-            by_key.entry(key.prefix()).or_default().insert(key, row);
-        }
-        let mut by_key: Vec<_> = by_key.into_iter().collect();
+        let mut by_key = rows_by_key(done.rows);
         if page.reverse {
             by_key.reverse();
         }
         let mut next = None;
-        if let Some(until) = &done.until {
+        if let Some(last) = done.until.as_ref().and_then(|at| key_before_boundary(at)) {
+            next = Some(ByteBuf::from(last.keys().1));
+        } else if let Some(until) = &done.until {
             let cut = RowKey::decode(until).map(|key| key.prefix());
             let cut = cut.map_err(|error| failure::unshowable(&error.to_string()))?;
             if page.is_one_row {
@@ -93,15 +93,17 @@ impl ClientApi {
         let mut keys = Vec::with_capacity(by_key.len());
         let mut bytes = 0;
         for (index, (prefix, rows)) in by_key.iter().enumerate() {
-            let scanned = scanned_key(cluster, page, prefix, rows, &done.bases).and_then(|key| {
-                bytes += key.as_ref().map_or(0, |key| {
-                    key.sort.len() + key.context.len() + key.state.size()
+            let shown_as = (page.query, page.bucket);
+            let scanned =
+                scanned_key(cluster, shown_as, prefix, rows, &done.bases).and_then(|key| {
+                    bytes += key.as_ref().map_or(0, |key| {
+                        key.sort.len() + key.context.len() + key.state.size()
+                    });
+                    if bytes > MAX_PAGE_BYTES {
+                        return Err(failure::key_too_large_to_scan());
+                    }
+                    Ok(key)
                 });
-                if bytes > MAX_PAGE_BYTES {
-                    return Err(failure::key_too_large_to_scan());
-                }
-                Ok(key)
-            });
             match scanned {
                 Ok(key) => keys.extend(key),
                 Err(failure) => {
@@ -123,23 +125,35 @@ impl ClientApi {
     }
 }
 
+/// Splits rows by their keys, in order.
+pub(super) fn rows_by_key(rows: BTreeMap<RowKey, Row>) -> Vec<(KeyPrefix, BTreeMap<RowKey, Row>)> {
+    let mut by_key: Vec<(KeyPrefix, BTreeMap<RowKey, Row>)> = Vec::new();
+    for (key, row) in rows {
+        match by_key.last_mut() {
+            Some((prefix, of_key)) if key.is_of(prefix) => drop(of_key.insert(key, row)),
+            Some(_) | None => by_key.push((key.prefix(), BTreeMap::from([(key, row)]))),
+        }
+    }
+    by_key
+}
+
 /// Returns a key with its state and context, unless it shows nothing.
-fn scanned_key(
+pub(super) fn scanned_key(
     cluster: &ClusterView,
-    page: &ScanPage,
+    (query, bucket): (StateQuery, BucketId),
     prefix: &KeyPrefix,
     rows: &BTreeMap<RowKey, Row>,
     bases: &Context,
 ) -> Result<Option<ScannedKey>, Failure> {
-    let now_ms = page.query.now_ms;
+    let now_ms = query.now_ms;
     let visible = visible_rows(now_ms, rows.iter());
-    let state = state(page.query, rows)?;
+    let state = state(query, rows)?;
     if visible.is_empty() || !state.is_something() {
         return Ok(None);
     }
-    let key = Key::new(&page.partition, prefix.keys().1);
-    let subject = cluster.tokens.scope(page.bucket, &key, None);
-    let fingerprint = Some(fingerprint_of(page.query.kind, &visible));
+    let key = key_of(prefix);
+    let subject = cluster.tokens.scope(bucket, &key, None);
+    let fingerprint = Some(fingerprint_of(query.kind, &visible));
     let token =
         cluster
             .tokens

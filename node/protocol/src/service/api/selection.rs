@@ -7,7 +7,8 @@ use super::kinds::{is_one_row, kind_entry};
 use super::location::KeyLocation;
 use crate::base::keys::{KeyPrefix, successor};
 use crate::base::marks::samples;
-use crate::base::messages::{Range, Selection};
+use crate::base::messages::{PageLimit, Range, Selection};
+use common::gate::Gate;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::RowLayout;
@@ -22,9 +23,14 @@ pub(super) struct Field<'a> {
 
 impl Field<'_> {
     /// Returns the rows of a part of the field.
-    pub(super) fn selection(&self, key: &KeyPrefix, part: &Part) -> Result<Selection, Failure> {
+    pub(super) fn selection(
+        &self,
+        location: &KeyLocation<'_>,
+        part: &Part,
+    ) -> Result<Selection, Failure> {
+        let key = &location.prefix;
         let Some(leaf) = kind_entry(self.kind).leaf else {
-            return self.selection_of_map(key, part);
+            return self.selection_of_map(location, part);
         };
         match (part, leaf.rules().rows) {
             (Part::Whole, RowLayout::One) => Ok(Selection::Row(key.row_at(self.path, leaf, &[]))),
@@ -59,16 +65,27 @@ impl Field<'_> {
         }
     }
 
-    fn selection_of_map(&self, key: &KeyPrefix, part: &Part) -> Result<Selection, Failure> {
+    fn selection_of_map(
+        &self,
+        location: &KeyLocation<'_>,
+        part: &Part,
+    ) -> Result<Selection, Failure> {
+        let key = &location.prefix;
+        let depth = u8::try_from(self.path.names().len()).unwrap_or(u8::MAX);
         match part {
             Part::Whole => Ok(Selection::Range(all(key.field_range(self.path)))),
             Part::Page(page) | Part::Count(page) => {
                 page.check().map_err(|error| failure::of_limit(&error))?;
-                self.page_of_fields(key, page).map(Selection::Range)
+                let range = self.page_of_fields(key, page)?;
+                let most = page.limit;
+                Ok(match knows_page_limits(location) {
+                    true => Selection::Page(range, PageLimit::Fields { most, depth }),
+                    false => Selection::Range(range),
+                })
             }
             Part::Estimate => Ok(Selection::Names {
                 range: sample(key.field_range(self.path)),
-                depth: u8::try_from(self.path.names().len()).unwrap_or(u8::MAX),
+                depth,
             }),
             Part::Slice { cursor, .. } if self.path.names().is_empty() => {
                 let (from, to) = key.field_range(self.path);
@@ -147,7 +164,7 @@ impl FieldCursor {
 }
 
 /// Returns the rows of the keys that a page of a scan asks for.
-pub(super) fn keys_of_scan(location: &KeyLocation<'_>, scan: &ScanRequest) -> Range {
+pub(super) fn keys_of_scan(location: &KeyLocation<'_>, scan: &ScanRequest) -> Selection {
     let prefix = |sort: &[u8]| location.prefix_of(&scan.partition, sort);
     let start = |sort: &ByteBuf| prefix(sort).as_bytes().to_vec();
     let page = &scan.page;
@@ -165,7 +182,17 @@ pub(super) fn keys_of_scan(location: &KeyLocation<'_>, scan: &ScanRequest) -> Ra
         (true, true) => 2 * page.limit + LIFETIMES_OF_ONE_KEY,
         (false, _) => ROWS_PER_PAGE,
     };
-    rest_of_page(from, to, next, page.reverse, rows)
+    let range = rest_of_page(from, to, next, page.reverse, rows);
+    let is_row_per_key = is_one_row(scan.kind) && !location.bucket.has_key_expiry();
+    match knows_page_limits(location) && !is_row_per_key {
+        true => Selection::Page(range, PageLimit::Keys(page.limit)),
+        false => Selection::Range(range),
+    }
+}
+
+/// Returns whether every owner can stop at a limit of keys or fields.
+fn knows_page_limits(location: &KeyLocation<'_>) -> bool {
+    location.cluster.format >= Gate::SUPPORTED
 }
 
 /// Returns the rows from `from` to `to` that follow the cursor. The cursor is the first row of the
@@ -218,5 +245,5 @@ const LIFETIMES_OF_ONE_KEY: u32 = 256;
 const NAME: u8 = 0;
 const ROW: u8 = 1;
 
-/// The rows that a replica reads for one page where a key or a field has many rows.
+/// The most rows that a replica reads for one page where a key or a field has many rows.
 pub(super) const ROWS_PER_PAGE: u32 = 4_096;

@@ -249,7 +249,7 @@ fn fingerprint(
 fn whole_key(location: &KeyLocation<'_>) -> Result<Selection, Failure> {
     let path = &Path::root();
     let kind = location.bucket.kind;
-    Field { path, kind }.selection(&location.prefix, &Part::Whole)
+    Field { path, kind }.selection(location, &Part::Whole)
 }
 
 /// Opens the context token of a write. The context from a read of one element or field is valid

@@ -50,6 +50,12 @@ pub fn seeds() -> Vec<Vec<u8>> {
         requests.extend([
             Request::Contents(contents(kind)),
             Request::Keys(keys(kind)),
+            Request::Entries(wire::EntriesRequest {
+                keys: keys(kind),
+                kind,
+                form: wire::EntryForm::State,
+                limit: 3,
+            }),
             Request::Scan(scan(kind)),
             Request::Inspect(InspectRequest {
                 bucket,
@@ -342,6 +348,7 @@ fn assert_every_request(requests: &[Request]) {
             | Request::ReadMany(_)
             | Request::Scan(_)
             | Request::Keys(_)
+            | Request::Entries(_)
             | Request::Write(_)
             | Request::Topology
             | Request::CreateBucket(_)
@@ -385,6 +392,7 @@ fn assert_every_response(responses: &[Response]) {
             | Response::ReadMany(_)
             | Response::Scanned(_)
             | Response::Keys(_)
+            | Response::Entries(_)
             | Response::Written(_)
             | Response::Topology(_)
             | Response::Bucket(_)

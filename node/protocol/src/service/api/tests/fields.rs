@@ -78,7 +78,7 @@ fn rows() -> Rows {
 fn answer(rows: &Rows, part: Part, at_once: usize) -> Response {
     let (operation, format) = operation_of(part);
     let mut found: Vec<(RowKey, Row)> = match &operation.selection {
-        Selection::Range(range) => {
+        Selection::Range(range) | Selection::Page(range, _) => {
             let lies_in =
                 |key: &RowKey| (&range.from..&range.to).contains(&&ByteBuf::from(key.as_bytes()));
             let found = rows.iter().filter(|(key, _)| lies_in(key));

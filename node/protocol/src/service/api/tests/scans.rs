@@ -103,7 +103,7 @@ fn a_page_of_keys_with_many_rows_reads_a_limited_number_of_rows() {
         let ClientOperation::Read(operation) = operation else {
             panic!("{operation:?}")
         };
-        let Selection::Range(range) = operation.selection else {
+        let Some(range) = operation.selection.range() else {
             panic!("{:?}", operation.selection)
         };
         assert_eq!(range.limit, Some(rows), "{bucket}");

@@ -2,6 +2,7 @@
 
 mod abridged;
 mod count;
+mod entries;
 mod excerpt;
 mod keys;
 mod map_fields;
@@ -15,7 +16,9 @@ use serde_bytes::ByteBuf;
 use crate::base::bucket_index::BucketRows;
 use crate::base::keys::{RowKey, successor};
 use crate::base::lifetimes::lifetime_rows;
-use crate::base::messages::{EntryCount, KeyedRow, Range, ReadRows, Refusal, RowsRead, Selection};
+use crate::base::messages::{
+    EntryCount, KeyedRow, PageCount, PageLimit, Range, ReadRows, Refusal, RowsRead, Selection,
+};
 use crate::base::storage::{
     Budget, KeyRange, Source, SourceError, Stage, Table, decode_keyed, decode_row,
 };
@@ -191,7 +194,7 @@ fn select_rows(
             ..selected
         }));
     }
-    if let Selection::Keys { bucket, .. } = read.selection {
+    if let Some(bucket) = read.selection.listed_bucket() {
         let vnode = read.vnode;
         return read_rows(
             &BucketRows {
@@ -229,9 +232,11 @@ pub fn read_rows(
         Selection::Row(key) => read_row(source, key, clears).map(Ok),
         Selection::Key(prefix) => {
             let key = range(prefix.as_bytes(), prefix.end());
-            read_range(source, &key, clears, limits)
+            read_range(source, &key, None, clears, limits)
         }
-        Selection::Range(range) => read_range(source, range, clears, limits),
+        Selection::Range(range) => read_range(source, range, None, clears, limits),
+        Selection::Page(range, most) => read_range(source, range, Some(*most), clears, limits),
+        Selection::Entries(range) => entries::read(source, range, clears, limits).map(Ok),
         Selection::Keys { bucket, range } => {
             keys::read(source, *bucket, range, clears, limits).map(Ok)
         }
@@ -295,10 +300,11 @@ fn with_clears(
     Ok(selected)
 }
 
-/// Reads the rows of a range, up to its limit.
+/// Reads the rows of a range, up to its limit of rows and to `most` keys or fields.
 fn read_range(
     source: &dyn Source,
     range: &Range,
+    most: Option<PageLimit>,
     clears: &Clears,
     limits: &Limits,
 ) -> Result<Result<Selected, Refusal>, SourceError> {
@@ -317,7 +323,14 @@ fn read_range(
     let mut last = Vec::new();
     let mut is_cut = false;
     let mut failed = None;
+    let mut count = most.map(PageCount::new);
+    let mut boundary = None;
     let mut visit = |key: &[u8], stored: &[u8]| {
+        if let Some(count) = count.as_ref().filter(|count| count.ends_before(key)) {
+            boundary = count.boundary(range.reverse);
+            is_cut = true;
+            return ControlFlow::Break(());
+        }
         // Check the budget only on reaching a further row, which proves that this page is not the
         // last. An unpaged read must step over all cleared rows that are not purged yet.
         if shown.is_spent() || surplus.is_spent() || (range.limit.is_some() && hidden.is_spent()) {
@@ -337,6 +350,7 @@ fn read_range(
                     (if is_spare { &mut spare } else { &mut shown })
                         .spend_bytes(key.len() + counted);
                     surplus.spend_bytes(further);
+                    count.iter_mut().for_each(|count| count.add(&keyed));
                     selected.rows.push(keyed);
                 }
             }
@@ -363,7 +377,7 @@ fn read_range(
     if range.limit.is_none() && (is_cut || shown.is_spent()) {
         return Ok(Err(Refusal::TooLarge));
     }
-    selected.until = is_cut.then(|| ByteBuf::from(last));
+    selected.until = is_cut.then(|| ByteBuf::from(boundary.unwrap_or(last)));
     // A reader joins the answers of several owners in the order of the keys, also after a read in
     // the reverse order.
     if range.reverse {

@@ -34,7 +34,7 @@ pub(super) fn read(
     })?;
     // The sample did not overflow, so the collection may be small enough to count exactly.
     if bound == samples::MARKED_BELOW {
-        let all = read_range(source, range, clears, limits)?;
+        let all = read_range(source, range, None, clears, limits)?;
         if all.as_ref().is_ok_and(|all| all.until.is_none()) {
             return Ok(all);
         }
