@@ -16,7 +16,11 @@ use crate::context::hash;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, cursor};
 use crate::operations::read_options;
-use wire::{Key, KeysRequest, Outcome, Request, Response, validate_bucket_name};
+use ring::NodeId;
+use wire::{
+    Bucket, EntriesRequest, EntriesResponse, EntryForm, Held, Key, KeysRequest, Kind, ListedKey,
+    Outcome, Request, Response, validate_bucket_name,
+};
 
 /// The keys of a bucket, page by page, in no particular order. Call [`try_next`](Keys::try_next)
 /// until it returns `None`.
@@ -44,7 +48,11 @@ pub struct Keys {
     resume: Option<String>,
     /// How many partitions the ring had at the start.
     partitions: u32,
-    buffer: VecDeque<Key>,
+    buffer: VecDeque<ListedKey>,
+    /// The node that has sent the current page.
+    node: NodeId,
+    /// `None` if only the keys are requested.
+    wanted: Option<WantedContents>,
     /// Where the current page starts.
     page_start: ListPosition,
     /// Where the next page starts.
@@ -56,6 +64,14 @@ pub struct Keys {
     first: u32,
     /// The first partition behind those that are listed.
     end: u32,
+}
+
+/// How pages show the contents of their keys.
+#[derive(Debug, Clone, Copy)]
+struct WantedContents {
+    kind: Kind,
+    form: EntryForm,
+    limit: u32,
 }
 
 /// The start of a page.
@@ -87,6 +103,8 @@ impl Keys {
             resume: None,
             partitions,
             buffer: VecDeque::new(),
+            node: NodeId(0),
+            wanted: None,
             page_start: ListPosition::default(),
             next_page: ListPosition::default(),
             has_paged: false,
@@ -140,6 +158,15 @@ impl Keys {
         self
     }
 
+    /// Lets [`try_next_entry`](Keys::try_next_entry) return the contents of the keys, in pages of
+    /// at most `limit` keys. Large and strong keys remain [`Held::Unread`], as do all keys during
+    /// an upgrade from 0.6.0.
+    #[doc(hidden)]
+    pub fn with_contents(mut self, kind: Kind, form: EntryForm, limit: u32) -> Self {
+        self.wanted = Some(WantedContents { kind, form, limit });
+        self
+    }
+
     /// Waits this long before each page except the first, to limit the load on the cluster.
     pub fn pause(mut self, pause: Duration) -> Self {
         self.pause = pause;
@@ -187,6 +214,34 @@ impl Keys {
     /// # Errors
     /// As for a read. After an error the next call requests the same page again.
     pub async fn try_next(&mut self) -> Result<Option<Key>, Error> {
+        Ok(self.try_next_entry().await?.map(|entry| entry.key))
+    }
+
+    /// Returns the remaining keys of the next page that has any, or `None` after the last page.
+    ///
+    /// # Errors
+    /// As for [`try_next`](Keys::try_next).
+    #[doc(hidden)]
+    pub async fn next_entries(&mut self) -> Result<Option<Vec<ListedKey>>, Error> {
+        let Some(first) = self.try_next_entry().await? else {
+            return Ok(None);
+        };
+        self.page_start = self.next_page.clone();
+        let rest = self.buffer.drain(..);
+        Ok(Some(std::iter::once(first).chain(rest).collect()))
+    }
+
+    /// Returns the node that has sent the last key.
+    pub(super) fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// Works like [`try_next`](Keys::try_next), and adds the [contents](Keys::with_contents).
+    ///
+    /// # Errors
+    /// As for [`try_next`](Keys::try_next).
+    #[doc(hidden)]
+    pub async fn try_next_entry(&mut self) -> Result<Option<ListedKey>, Error> {
         if self.partitions == NOT_CONNECTED {
             self.target
                 .client
@@ -233,29 +288,23 @@ impl Keys {
         if self.has_paged && !self.pause.is_zero() {
             tokio::time::sleep(self.pause).await;
         }
-        let ask = if self.lists_leases {
-            Request::Leases
-        } else {
-            Request::Keys
-        };
-        let request = ask(KeysRequest {
+        let request = KeysRequest {
             bucket: self.target.bucket.clone(),
             ring_partition: self.page_start.partition,
             cursor: self.page_start.cursor.clone(),
             r: self.r,
             scope: self.target.scope,
             timeout_ms: 0,
-        });
-        let options = CallOptions::read(Route::Owners, self.timeout);
-        let reply = self.target.call(options, request).await?;
-        let Response::Keys(response) = reply.response else {
-            return Err(Error::unexpected(reply.node, Outcome::NotApplied));
         };
-        let confirmed =
-            strong::confirmed(&self.target, response.keys, self.lists_leases, self.timeout);
-        self.buffer = confirmed.await?.into();
+        let client = &self.target.client;
+        let is_strong = (client.map().bucket(&request.bucket)).is_some_and(Bucket::is_strong);
+        let page = match self.wanted.filter(|_| client.has_format_9() && !is_strong) {
+            Some(wanted) => self.fetch_entries(request, wanted).await?,
+            None => self.fetch_keys(request).await?,
+        };
+        self.buffer = page.entries.into();
         self.has_paged = true;
-        self.next_page = match response.next {
+        self.next_page = match page.next {
             Some(cursor) => ListPosition {
                 partition: self.page_start.partition,
                 cursor: Some(cursor),
@@ -266,6 +315,49 @@ impl Keys {
             },
         };
         Ok(())
+    }
+
+    async fn fetch_entries(
+        &mut self,
+        keys: KeysRequest,
+        WantedContents { kind, form, limit }: WantedContents,
+    ) -> Result<EntriesResponse, Error> {
+        let request = Request::Entries(EntriesRequest {
+            keys,
+            kind,
+            form,
+            limit,
+        });
+        let options = CallOptions::read(Route::Owners, self.timeout);
+        let reply = self.target.call(options, request).await?;
+        let Response::Entries(page) = reply.response else {
+            return Err(Error::unexpected(reply.node, Outcome::NotApplied));
+        };
+        self.node = reply.node;
+        Ok(page)
+    }
+
+    /// Returns a page whose keys are all unread.
+    async fn fetch_keys(&self, keys: KeysRequest) -> Result<EntriesResponse, Error> {
+        let request = match self.lists_leases {
+            true => Request::Leases(keys),
+            false => Request::Keys(keys),
+        };
+        let options = CallOptions::read(Route::Owners, self.timeout);
+        let reply = self.target.call(options, request).await?;
+        let Response::Keys(response) = reply.response else {
+            return Err(Error::unexpected(reply.node, Outcome::NotApplied));
+        };
+        let confirmed =
+            strong::confirmed(&self.target, response.keys, self.lists_leases, self.timeout);
+        let unread = |key| ListedKey {
+            key,
+            held: Held::Unread,
+        };
+        Ok(EntriesResponse {
+            entries: confirmed.await?.into_iter().map(unread).collect(),
+            next: response.next,
+        })
     }
 
     fn apply_cursor(&mut self) -> Result<(), Error> {

@@ -1,4 +1,5 @@
-//! Lists the documents of a bucket: the keys, and a read of each.
+//! Lists the documents of a bucket: pages of keys with their states, and a read of each key that
+//! its page does not show.
 //!
 //! ```text
 //!   cursor   the cursor of the keys | "." | the last key, as hexadecimal MessagePack
@@ -18,11 +19,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Document, Documents};
+use crate::answers::ReadAnswer;
 use crate::bucket::Keys;
 use crate::error::Error;
-use crate::key_target::cursor;
-use crate::operations::{Entry, MultiGetItem};
-use wire::{Key, MAX_PAGE, Scope};
+use crate::key_target::{OperationFuture, cursor};
+use crate::operations::{Entry, MultiGetItem, Query};
+use wire::{EntryForm, Held, Key, Kind, ListedKey, MAX_PAGE, Scope};
 
 /// The documents of a bucket, in no particular order. The listing is not a snapshot, but it
 /// returns each document once that exists the whole time.
@@ -36,9 +38,17 @@ pub struct Listing<T> {
     timeout: Option<Duration>,
     /// The last key before the resumed cursor.
     resumed_after: Result<Option<Key>, Error>,
-    unread: VecDeque<(Key, Cursor)>,
+    listed: VecDeque<Pending>,
     ready: VecDeque<Listed<T>>,
     has_all_keys: bool,
+    cursor: Cursor,
+}
+
+/// A key that is listed and not decoded yet.
+struct Pending {
+    key: Key,
+    /// `None` if the key must be read alone.
+    answer: Option<ReadAnswer>,
     cursor: Cursor,
 }
 
@@ -50,14 +60,14 @@ type Listed<T> = (MultiGetItem<Document<T>>, Cursor);
 impl<T: Serialize + DeserializeOwned + 'static> Listing<T> {
     pub(super) fn new(documents: Documents<T>) -> Self {
         Self {
-            keys: documents.raw().keys(),
+            keys: with_states(documents.raw().keys(), DEFAULT_PAGE),
             documents,
-            page_size: DEFAULT_PAGE,
+            page_size: DEFAULT_PAGE as usize,
             r: None,
             scope: None,
             timeout: None,
             resumed_after: Ok(None),
-            unread: VecDeque::new(),
+            listed: VecDeque::new(),
             ready: VecDeque::new(),
             has_all_keys: false,
             cursor: Some(String::new()),
@@ -66,9 +76,13 @@ impl<T: Serialize + DeserializeOwned + 'static> Listing<T> {
 
     /// Sets how many documents are read and kept in memory at a time, 1 to 10,000. The default is
     /// 100.
-    pub fn page_size(mut self, size: u32) -> Self {
-        self.page_size = size.clamp(1, MAX_PAGE) as usize;
-        self
+    pub fn page_size(self, size: u32) -> Self {
+        let size = size.clamp(1, MAX_PAGE);
+        Self {
+            keys: with_states(self.keys, size),
+            page_size: size as usize,
+            ..self
+        }
     }
 
     /// Sets how many replicas must answer each request.
@@ -114,7 +128,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Listing<T> {
 
     /// Returns the position behind the last returned document as text, or `None` at the end.
     pub fn cursor(&self) -> Option<String> {
-        let has_ended = self.has_all_keys && self.unread.is_empty() && self.ready.is_empty();
+        let has_ended = self.has_all_keys && self.listed.is_empty() && self.ready.is_empty();
         self.cursor.clone().filter(|_| !has_ended)
     }
 
@@ -169,27 +183,28 @@ impl<T: Serialize + DeserializeOwned + 'static> Listing<T> {
             let count = (self.page_size - self.ready.len()).min(READS_AT_ONCE);
             // One more key tells whether this page is the last.
             self.list_keys(count + 1).await?;
-            if self.unread.is_empty() {
+            if self.listed.is_empty() {
                 break;
             }
-            let mut reads = Vec::with_capacity(count);
-            for (key, _) in self.unread.iter().take(count) {
-                let read = self.documents.get(key).with_options(self.r, self.timeout);
-                reads.push(
-                    match self.scope {
-                        Some(scope) => read.scope(scope),
-                        None => read,
-                    }
-                    .into_future(),
-                );
-            }
-            for result in join_all(reads).await {
-                let result = match result {
-                    Err(error) if !error.is_about_content() => return Err(error),
-                    result => result.transpose(),
+            let unread = self.listed.iter().take(count);
+            let unread = unread.filter(|pending| pending.answer.is_none());
+            let reads = Vec::from_iter(unread.map(|pending| self.read(&pending.key)));
+            let mut reads = join_all(reads).await.into_iter();
+            for _ in 0..count {
+                let Some(pending) = self.listed.front_mut() else {
+                    break;
                 };
-                // A document may have been deleted since its key was listed.
-                if let Some(((key, cursor), result)) = self.unread.pop_front().zip(result) {
+                let result = match pending.answer.take() {
+                    Some(answer) => Some(Document::new(answer)),
+                    // A document may have been deleted since its key was listed.
+                    None => match reads.next().unwrap_or(Ok(None)) {
+                        Err(error) if !error.is_about_content() => return Err(error),
+                        result => result.transpose(),
+                    },
+                };
+                if let Some((Pending { key, cursor, .. }, result)) =
+                    self.listed.pop_front().zip(result)
+                {
                     let result = result.map_err(|error| error.of_key(&key));
                     self.ready.push_back(((key, result), cursor));
                 }
@@ -198,12 +213,18 @@ impl<T: Serialize + DeserializeOwned + 'static> Listing<T> {
         Ok(())
     }
 
+    fn read(&self, key: &Key) -> OperationFuture<Option<Document<T>>> {
+        let read = self.documents.get(key).with_options(self.r, self.timeout);
+        let read = self.scope.into_iter().fold(read, Query::scope);
+        read.into_future()
+    }
+
     async fn list_keys(&mut self, count: usize) -> Result<(), Error> {
         let resumed_after = self.resumed_after.clone()?;
         let target = self.documents.raw().target("");
         let token = |key: &Key| target.client.map().token(&target.bucket, key);
-        while self.unread.len() < count {
-            let Some(key) = self.keys.try_next().await? else {
+        while self.listed.len() < count {
+            let Some(ListedKey { key, held }) = self.keys.try_next_entry().await? else {
                 self.has_all_keys = true;
                 break;
             };
@@ -216,7 +237,19 @@ impl<T: Serialize + DeserializeOwned + 'static> Listing<T> {
                     .keys
                     .cursor()
                     .map(|of_keys| format!("{of_keys}.{last}"));
-                self.unread.push_back((key, cursor));
+                let answer = match held {
+                    Held::State(response) => Some(ReadAnswer {
+                        target: self.documents.raw().target(&key),
+                        node: self.keys.node(),
+                        response,
+                    }),
+                    Held::Unread | Held::Contents(_) => None,
+                };
+                self.listed.push_back(Pending {
+                    key,
+                    answer,
+                    cursor,
+                });
             }
         }
         Ok(())
@@ -231,5 +264,10 @@ impl<T> fmt::Debug for Listing<T> {
     }
 }
 
-const DEFAULT_PAGE: usize = 100;
+fn with_states(keys: Keys, page_size: u32) -> Keys {
+    // One more key tells whether a page is the last.
+    keys.with_contents(Kind::Map, EntryForm::State, MAX_PAGE.min(page_size + 1))
+}
+
+const DEFAULT_PAGE: u32 = 100;
 const READS_AT_ONCE: usize = 32;
