@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::ensure;
 use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
 
 use crate::commands::ScanOptions;
 use crate::commit::Growth;
@@ -74,6 +75,18 @@ impl Keyspace {
         }
         let snapshot = self.store.snapshot(database, Bytes::copy_from_slice(key));
         Ok(snapshot.await.map_err(Reply::into_error)?.record)
+    }
+
+    /// Reads all keys of a database, in no particular order.
+    pub async fn records(
+        &self,
+        database: u8,
+    ) -> anyhow::Result<impl Stream<Item = anyhow::Result<(Bytes, Record)>>> {
+        let records = match self.store.has_database(database).await? {
+            true => Some(self.store.records(database).await?),
+            false => None,
+        };
+        Ok(stream::iter(records).flatten())
     }
 
     /// Writes a key. Returns false if the key has a different value that must not be replaced.

@@ -13,6 +13,7 @@ mod jobs;
 mod move_state;
 mod near_limit;
 mod pages;
+mod records;
 mod scan;
 mod sizes;
 mod snapshot;

@@ -15,11 +15,15 @@ use super::failure::refusal_of;
 use crate::commands::ScanOptions;
 use crate::entry::{Entry, Fields, LIST, MEMBERS, ORDERED, SORTED_SET, picks_of_type};
 use crate::resp::Reply;
-use starling::{Error, ErrorKind, Key, Kind, Map, Scope};
+use starling::wire::{EntryForm, Held, ListedKey};
+use starling::{Error, ErrorKind, Key, Keys, Kind, Map, Scope, State};
+
+/// A key, and its type unless that must still be read.
+type Listed = (Key, Option<&'static str>);
 
 /// The keys of a partition from some position on.
 struct Slice {
-    keys: Vec<Key>,
+    keys: Vec<Listed>,
     /// The first position that is not included, if that is within the partition.
     cut: Option<u64>,
 }
@@ -61,14 +65,17 @@ impl Store {
                 position = slice
                     .cut
                     .unwrap_or((position / per_partition + 1) * per_partition);
-                if slice.cut.is_some() || keys.len() >= wanted {
+                if slice.cut.is_some() || keys.len() >= wanted.max(options.count - seen) {
                     width = 1;
                     break;
                 }
             }
             seen += keys.len();
-            keys.retain(|key| options.matches(&key.partition));
-            let typed = stream::iter(keys).map(|key| self.with_type(&database, key));
+            keys.retain(|(key, _)| options.matches(&key.partition));
+            let typed = stream::iter(keys).map(async |(key, type_name)| match type_name {
+                Some(type_name) => Ok((key, type_name)),
+                None => Box::pin(self.with_type(&database, key)).await,
+            });
             let mut typed = typed.buffer_unordered(READS_AT_ONCE).boxed();
             while let Some((key, type_name)) = typed.try_next().await.map_err(failure)? {
                 let wanted = options.type_name.as_ref();
@@ -97,35 +104,31 @@ impl Store {
         let partition = u32::try_from(partition).unwrap_or(u32::MAX);
         let mut found = Vec::new();
         let mut cut = None;
-        for is_strong in [false]
-            .into_iter()
-            .chain(self.settings.has_strong_keys().then_some(true))
-        {
-            let keys = if is_strong {
-                database.strong.keys()
-            } else if let Some(r) = self.forced_r(database.maps.name()) {
-                database.maps.keys().r(r).scope(Scope::Each)
-            } else {
-                database.maps.keys()
-            };
+        // One more key tells where the slice ends.
+        let page = u32::try_from(wanted + 1).map_or(LARGEST_PAGE, |page| page.min(LARGEST_PAGE));
+        for (keys, is_strong) in self.listings(database, EntryForm::Outline, page) {
             let bucket = if is_strong {
                 database.strong.name()
             } else {
                 database.maps.name()
             };
             let mut listing = keys.partition(partition).starting_at(start << DROPPED_BITS);
-            let mut next = listing.try_next().await;
+            let mut next = listing.try_next_entry().await;
             let limit = found.len() + wanted;
-            while let Some(key) = next? {
+            while let Some(ListedKey { key, held }) = next? {
                 let position = map.token(bucket, &key) >> DROPPED_BITS;
                 if position > start && found.len() >= limit {
                     cut = Some(position.min(cut.unwrap_or(position)));
                     break;
                 }
-                let is_own =
-                    key.sort.is_empty() && self.settings.is_strong(&key.partition) == is_strong;
-                found.extend((is_own && position >= start).then_some((position, key)));
-                next = listing.try_next().await;
+                if position >= start && self.is_own(&key, is_strong) {
+                    let type_name = match held {
+                        Held::State(outline) => Some(type_of(outline.state)),
+                        Held::Unread | Held::Contents(_) => None,
+                    };
+                    found.push((position, (key, type_name)));
+                }
+                next = listing.try_next_entry().await;
             }
         }
         found.retain(|&(position, _)| cut.is_none_or(|cut| position < cut));
@@ -135,8 +138,28 @@ impl Store {
         })
     }
 
-    /// Reads the type of a listed key. The key may turn out to be missing: a listing also shows a
-    /// deleted key whose time to live was changed concurrently.
+    /// Returns a listing of each bucket of a database, and whether that is the strong one.
+    pub(super) fn listings(
+        &self,
+        database: &Database,
+        form: EntryForm,
+        page: u32,
+    ) -> Vec<(Keys, bool)> {
+        let mut maps = database.maps.keys().with_contents(Kind::Map, form, page);
+        if let Some(r) = self.forced_r(database.maps.name()) {
+            maps = maps.r(r).scope(Scope::Each);
+        }
+        let strong = self.settings.has_strong_keys();
+        let strong = strong.then(|| (database.strong.keys(), true));
+        [(maps, false)].into_iter().chain(strong).collect()
+    }
+
+    /// Returns whether commands look for a listed key in the bucket that has it.
+    pub(super) fn is_own(&self, key: &Key, is_in_strong_bucket: bool) -> bool {
+        key.sort.is_empty() && self.settings.is_strong(&key.partition) == is_in_strong_bucket
+    }
+
+    /// Reads the type of a key that its page does not show. The key may turn out to be missing.
     async fn with_type(&self, database: &Database, key: Key) -> Result<(Key, &'static str), Error> {
         if self.settings.is_strong(&key.partition) {
             let stored = database.strong.get(&key).await?;
@@ -162,9 +185,13 @@ impl Store {
                 found => found?,
             },
         };
-        let entry = Fields::of(found.into_value()).show(Entry::default(), None);
-        Ok((key, entry.type_name()))
+        Ok((key, type_of(found.into_value())))
     }
+}
+
+/// Returns `none` for the remains of a deleted key whose time to live was changed concurrently.
+fn type_of(state: State) -> &'static str {
+    Fields::of(state).show(Entry::default(), None).type_name()
 }
 
 async fn type_of_large(key: &Map) -> Result<&'static str, Error> {
@@ -183,9 +210,11 @@ async fn type_of_large(key: &Map) -> Result<&'static str, Error> {
 const DROPPED_BITS: u32 = 12;
 const POSITIONS: u64 = 1 << (64 - DROPPED_BITS);
 
-/// A node reads thousands of rows for a page, so a smaller slice would waste most of that work.
+/// A request costs as much as dozens of its keys, and a listing of strong keys reads thousands of
+/// rows for any slice.
 const LEAST_KEYS: usize = 250;
 const MOST_KEYS: usize = 16_384;
+const LARGEST_PAGE: u32 = 2_000;
 
 const LISTINGS_AT_ONCE: u64 = 32;
 const READS_AT_ONCE: usize = 32;

@@ -38,24 +38,15 @@ impl Database {
         let before = self.keyspace.generation(self.number).await?;
         let buckets = self.keyspace.buckets(self.number);
         check_restored(client, &buckets).await?;
-        let (mut cursor, mut count) = (Some(0), 0);
-        while let Some(at) = cursor {
-            let keys;
-            (keys, cursor) = self.keyspace.keys(self.number, at).await?;
-            let read = async |key: bytes::Bytes| {
-                let record = self.keyspace.get(self.number, &key).await;
-                let record = record
-                    .with_context(|| format!("the export has stopped at {}", escape(&key)))?;
-                anyhow::Ok(record.map(|record| record.to_json(&key)))
-            };
-            let mut lines = stream::iter(keys).map(read).buffered(KEYS_AT_ONCE);
-            while let Some(line) = lines.next().await {
-                let Some(line) = line? else { continue };
-                count += 1;
-                match &mut file {
-                    Some((_, writer)) => writeln!(writer, "{line}")?,
-                    None => output.json(&line)?,
-                }
+        let mut records = std::pin::pin!(self.keyspace.records(self.number).await?);
+        let mut count = 0;
+        while let Some(record) = records.next().await {
+            let (key, record) = record.context("the export has stopped")?;
+            let line = record.to_json(&key);
+            count += 1;
+            match &mut file {
+                Some((_, writer)) => writeln!(writer, "{line}")?,
+                None => output.json(&line)?,
             }
         }
         ensure!(
