@@ -10,6 +10,7 @@ use futures_util::{Stream, TryStreamExt};
 
 use super::formulas::ESCAPED_CELLS;
 use super::table::{self, Lines, TableFormat};
+use starling::wire::{Held, ListedKey};
 use starling::{Bucket, Error, Key, MapState, OuterRetries};
 use views::record::{KEY, RecordForm, SORT};
 
@@ -21,8 +22,17 @@ pub(super) struct DocumentLines {
     pub(super) columns: Vec<String>,
 }
 
-/// Reads a document, with retries for as long as a cluster may need to recover.
-pub(super) async fn read(bucket: &Bucket, key: &Key, r: Option<u8>) -> Result<MapState, Error> {
+/// Returns a listed document. Reads the document if its page does not show it, with retries for as
+/// long as a cluster may need to recover.
+pub(super) async fn read(
+    bucket: &Bucket,
+    key: &Key,
+    held: Held,
+    r: Option<u8>,
+) -> Result<MapState, Error> {
+    if let Held::State(listed) = held {
+        return MapState::try_from(listed.state);
+    }
     let mut retries = OuterRetries::start();
     loop {
         let query = bucket.map(key).read();
@@ -39,13 +49,13 @@ impl DocumentLines {
     pub(super) async fn find_columns(
         &mut self,
         bucket: &Bucket,
-        keys: impl Stream<Item = Result<Key, Error>>,
+        keys: impl Stream<Item = anyhow::Result<ListedKey>>,
         r: Option<u8>,
         table: TableFormat,
     ) -> anyhow::Result<bool> {
-        let reads = keys.map_ok(|key| async move {
-            match read(bucket, &key, r).await {
-                Err(error) if error.is_retryable() => Err(error),
+        let reads = keys.map_ok(|ListedKey { key, held }| async move {
+            match read(bucket, &key, held, r).await {
+                Err(error) if error.is_retryable() => Err(error.into()),
                 // The second pass reports a document that cannot be exported.
                 document => Ok((key, document.unwrap_or_default())),
             }

@@ -1,8 +1,9 @@
 //! `starling export`: writes a bucket to a file that `starling import` reads, or documents as
 //! plain records.
 //!
-//! Keys are listed in pages. Their contents are read concurrently, but written in the order of the
-//! list, so an interrupted export can continue at the start of a page.
+//! Keys are listed in pages with their contents. Large and strong keys are read alone and
+//! concurrently. All are written in the order of the list, so an interrupted export can continue at
+//! the start of a page.
 //!
 //! Bytes that are not text are `{"hex":"ff00"}`. The second and later siblings of a value have
 //! `"beside":true`.
@@ -10,10 +11,11 @@
 //! Files: `record` a line of the export · `record_builder` from the contents of a key to records ·
 //! `table` records as CSV or TSV · `sink` the output and its progress · `scan` the loop ·
 //! `source` whether the bucket is complete and still the same · `documents` plain records ·
-//! `formulas` escapes for spreadsheets.
+//! `formulas` escapes for spreadsheets · `pages` the reads.
 
 mod documents;
 mod formulas;
+mod pages;
 mod record;
 mod record_builder;
 mod scan;
@@ -65,7 +67,7 @@ pub struct ExportOptions {
     /// Replicas that must answer.
     #[arg(short, long, value_name = "COUNT")]
     r: Option<u8>,
-    /// Keys to read at a time; if omitted, up to 512, depending on their size.
+    /// Keys to read at a time; if omitted, up to 1,000, depending on their size.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=4096))]
     concurrency: Option<u16>,
     /// Give a table the column of escapes even if no cell would run as a formula. This saves the

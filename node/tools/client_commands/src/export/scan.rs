@@ -1,15 +1,17 @@
-//! The loop of an export: lists the keys, reads their contents concurrently, and writes them in the
-//! order of the list.
+//! The loop of an export: lists the keys with their contents, reads concurrently the keys that
+//! their page does not show, and writes all in the order of the list.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use anyhow::Context;
-use futures_util::{TryStreamExt, stream};
+use futures_util::TryStreamExt;
+use futures_util::future::Either;
 use indicatif::ProgressBar;
 use tokio::task::JoinHandle;
 
 use super::documents::{self, DocumentLines};
+use super::pages::{KeyContents, KeyPages, NextContents};
 use super::record::ExportRecord;
 use super::record_builder::RecordBuilder;
 use super::sink::Sink;
@@ -18,7 +20,7 @@ use super::table::{self, Escapes, LateFormula, Lines, TableFormat};
 use crate::concurrency::ConcurrencyLimit;
 use crate::output::Output;
 use crate::progress_bar;
-use starling::wire::Content;
+use starling::wire::{EntryForm, Held, ListedKey};
 use starling::{Bucket, Contents, Error, Key, Keys, Kind, MapState, OuterRetries};
 use views::clock::Stopwatch;
 use views::text::group_digits;
@@ -54,20 +56,24 @@ pub(super) struct ExportSummary {
 /// A key whose contents are being read.
 struct PendingKey {
     key: Key,
-    first_read: JoinHandle<FirstRead>,
+    first_read: Reading,
     /// For the last key of a page: the cursor after the page, which is `None` after the last page.
     page_end: Option<Option<String>>,
 }
 
-/// What is read of a key before its turn.
+enum Reading {
+    /// The page of the key has its contents.
+    Listed(Held),
+    Alone(JoinHandle<FirstRead>),
+}
+
+/// The part of a key that is read before its turn.
 enum FirstRead {
     /// The first page of its contents, and the remaining pages.
-    Contents(NextPage, Contents),
+    Contents(NextContents, KeyContents),
     /// The whole document, for a plain record.
     Document(Result<MapState, Error>),
 }
-
-type NextPage = Result<Option<Vec<Content>>, Error>;
 
 /// The state of a running export.
 struct ExportRun {
@@ -112,7 +118,7 @@ impl Export {
             output,
         };
         let scanned = tokio::select! {
-            scanned = run.scan(&mut keys, cursor.is_some()) => scanned,
+            scanned = run.scan(KeyPages::start(keys), cursor.is_some()) => scanned,
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
         run.bar.finish_and_clear();
@@ -127,7 +133,32 @@ impl Export {
     }
 
     fn keys(&self) -> Keys {
-        self.r.into_iter().fold(self.bucket.keys(), Keys::r)
+        let form = match self.records {
+            Some(_) => EntryForm::State,
+            None => EntryForm::Contents,
+        };
+        let limit = self.concurrency.map_or(KEYS_PER_PAGE, u32::from);
+        let keys = self.bucket.keys().with_contents(self.kind, form, limit);
+        self.r.into_iter().fold(keys, Keys::r)
+    }
+
+    fn contents(&self, key: &Key, held: Held) -> KeyContents {
+        KeyContents::of(held, || {
+            let contents = self.bucket.contents(key, self.kind);
+            self.r.into_iter().fold(contents, Contents::r)
+        })
+    }
+
+    /// Returns the read of a key, which sends no request if its page has shown the key.
+    fn first_read(&self, key: &Key, held: Held) -> impl Future<Output = FirstRead> + use<> {
+        if self.records.is_some() {
+            let (bucket, key, r) = (self.bucket.clone(), key.clone(), self.r);
+            return Either::Left(async move {
+                FirstRead::Document(documents::read(&bucket, &key, held, r).await)
+            });
+        }
+        let mut contents = self.contents(key, held);
+        Either::Right(async { FirstRead::Contents(contents.next().await, contents) })
     }
 
     /// Finds the columns and whether the table needs escapes, and writes the header. A resumed
@@ -139,19 +170,18 @@ impl Export {
         is_resumed: bool,
     ) -> anyhow::Result<TableFormat> {
         let is_open = format.escapes == Escapes::IfNeeded;
-        let keys = stream::try_unfold(self.keys(), async |mut keys| {
-            Ok(next_key(&mut keys).await?.map(|key| (key, keys)))
-        });
+        let keys = self.keys();
+        let entries = || KeyPages::start(keys).entries();
         let has_formula = match &mut self.records {
             _ if is_resumed => sink.has_formula(),
             Some(records) => {
-                let found = records.find_columns(&self.bucket, keys, self.r, format);
+                let found = records.find_columns(&self.bucket, entries(), self.r, format);
                 let has_formula = found.await?;
                 sink.set_columns(&records.columns);
                 has_formula
             }
             None if is_open => {
-                let reads = keys.map_ok(|key| self.has_formula(key, format));
+                let reads = entries().map_ok(|entry| self.has_formula(entry, format));
                 let found = reads.try_buffer_unordered(SEARCHES_AT_ONCE);
                 let found = found.try_any(std::future::ready).await;
                 found.context("nothing was exported")?
@@ -174,7 +204,11 @@ impl Export {
     }
 
     /// Returns whether a spreadsheet may run a cell in the rows of a key.
-    async fn has_formula(&self, key: Key, format: TableFormat) -> Result<bool, Error> {
+    async fn has_formula(
+        &self,
+        ListedKey { key, held }: ListedKey,
+        format: TableFormat,
+    ) -> anyhow::Result<bool> {
         let has_text = !matches!(
             self.kind,
             Kind::Counter
@@ -188,15 +222,14 @@ impl Export {
         if is_in_key || !has_text {
             return Ok(is_in_key);
         }
-        let contents = self.bucket.contents(&key, self.kind);
-        let mut contents = self.r.into_iter().fold(contents, Contents::r);
+        let mut contents = self.contents(&key, held);
         loop {
-            match next_page(&mut contents).await {
+            match contents.next().await {
                 Ok(Some(page)) if page.iter().any(|it| format.runs_edit(&it.edit)) => {
                     return Ok(true);
                 }
                 Ok(Some(_)) => {}
-                Err(error) if error.is_retryable() => return Err(error),
+                Err(error) if error.is_retryable() => return Err(error.into()),
                 // The second pass reports a key that cannot be read.
                 Ok(None) | Err(_) => return Ok(false),
             }
@@ -204,19 +237,32 @@ impl Export {
     }
 }
 
+impl PendingKey {
+    fn is_listed(&self) -> bool {
+        matches!(self.first_read, Reading::Listed(_))
+    }
+}
+
 impl ExportRun {
-    async fn scan(&mut self, keys: &mut Keys, mut is_resumed: bool) -> anyhow::Result<()> {
+    async fn scan(&mut self, mut pages: KeyPages, mut is_resumed: bool) -> anyhow::Result<()> {
         let mut pending = VecDeque::new();
-        while let Some(key) = next_key(keys).await? {
-            self.bar.set_position(keys.progress().0.into());
+        while let Some(mut page) = pages.next().await? {
+            self.bar.set_position(page.partitions.into());
             if std::mem::take(&mut is_resumed) {
                 progress_bar::reset_estimate(&self.bar);
             }
-            let page_end = keys.is_between_pages().then(|| keys.cursor());
-            pending.push_back(self.start_reading(key, page_end));
-            while pending.len() >= self.limit.current() {
-                self.write_key(pending.pop_front()).await?;
+            let mut entries = page.entries.into_iter().peekable();
+            while let Some(entry) = entries.next() {
+                let page_end = entries.peek().is_none().then(|| page.cursor.take());
+                pending.push_back(self.start_reading(entry, page_end));
+                while pending.len() >= self.limit.current()
+                    || pending.front().is_some_and(PendingKey::is_listed)
+                {
+                    self.write_key(pending.pop_front()).await?;
+                }
             }
+            self.bar
+                .set_message(format!("{} keys", group_digits(self.summary.keys)));
         }
         while !pending.is_empty() {
             self.write_key(pending.pop_front()).await?;
@@ -225,19 +271,11 @@ impl ExportRun {
         Ok(())
     }
 
-    fn start_reading(&self, key: Key, page_end: Option<Option<String>>) -> PendingKey {
-        let Export {
-            bucket, kind, r, ..
-        } = &self.export;
-        let first_read = if self.export.records.is_some() {
-            let (bucket, key, r) = (bucket.clone(), key.clone(), *r);
-            tokio::spawn(
-                async move { FirstRead::Document(documents::read(&bucket, &key, r).await) },
-            )
-        } else {
-            let contents = bucket.contents(&key, *kind);
-            let mut contents = r.iter().copied().fold(contents, Contents::r);
-            tokio::spawn(async { FirstRead::Contents(next_page(&mut contents).await, contents) })
+    fn start_reading(&self, entry: ListedKey, page_end: Option<Option<String>>) -> PendingKey {
+        let ListedKey { key, held } = entry;
+        let first_read = match held {
+            Held::Unread => Reading::Alone(tokio::spawn(self.export.first_read(&key, held))),
+            Held::Contents(_) | Held::State(_) => Reading::Listed(held),
         };
         PendingKey {
             key,
@@ -257,15 +295,17 @@ impl ExportRun {
             return Ok(());
         };
         let lines_before = self.summary.lines;
-        match first_read.await.context("a read task failed")? {
+        let first_read = match first_read {
+            Reading::Listed(held) => self.export.first_read(&key, held).await,
+            Reading::Alone(task) => task.await.context("a read task failed")?,
+        };
+        match first_read {
             FirstRead::Contents(first, rest) => self.write_contents(&key, first, rest).await?,
             FirstRead::Document(Ok(document)) => self.write_document(&key, &document)?,
             FirstRead::Document(Err(error)) => self.handle_error(&key, error, "this key")?,
         }
         // A key that has expired or was deleted since it was listed has no lines.
         self.summary.keys += u64::from(self.summary.lines > lines_before);
-        self.bar
-            .set_message(format!("{} keys", group_digits(self.summary.keys)));
         match page_end {
             Some(cursor) => self.sink.handle_page(cursor),
             None => Ok(()),
@@ -275,8 +315,8 @@ impl ExportRun {
     async fn write_contents(
         &mut self,
         key: &Key,
-        mut next: NextPage,
-        mut contents: Contents,
+        mut next: NextContents,
+        mut contents: KeyContents,
     ) -> anyhow::Result<()> {
         let mut builder = RecordBuilder::new(key.clone(), self.export.kind);
         loop {
@@ -289,7 +329,7 @@ impl ExportRun {
                 Ok(None) => break,
                 Err(error) => break self.handle_error(key, error, "the rest of this key")?,
             }
-            next = next_page(&mut contents).await;
+            next = contents.next().await;
         }
         builder
             .finish()
@@ -351,26 +391,7 @@ impl ExportRun {
     }
 }
 
-async fn next_key(keys: &mut Keys) -> Result<Option<Key>, Error> {
-    let mut retries = OuterRetries::start();
-    loop {
-        match keys.try_next().await {
-            Err(error) => retries.wait(error).await?,
-            key => return key,
-        }
-    }
-}
-
-async fn next_page(contents: &mut Contents) -> NextPage {
-    let mut retries = OuterRetries::start();
-    loop {
-        match contents.next_page().await {
-            Err(error) => retries.wait(error).await?,
-            page => return page,
-        }
-    }
-}
-
+const KEYS_PER_PAGE: u32 = 1_000;
 /// Each search holds a page of contents.
 const SEARCHES_AT_ONCE: usize = 64;
 const ESCAPES_NOTE: &str = "note: cells that a spreadsheet would run have an apostrophe, which \
