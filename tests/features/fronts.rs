@@ -84,7 +84,11 @@ async fn free_bytes(directory: &std::path::Path) -> anyhow::Result<u64> {
 }
 
 /// Starts a server, sends it a request, and reads until the server closes the connection.
-async fn exchange(cluster: &Cluster, command: &str, request: &str) -> anyhow::Result<String> {
+pub(super) async fn exchange(
+    cluster: &Cluster,
+    command: &str,
+    request: &str,
+) -> anyhow::Result<String> {
     fs::write(cluster.directory().join("token"), TOKEN)?;
     let name = format!("front-{}", fastrand::u32(..));
     let url = cluster.url_as(&cluster.certificates().client(&name)?);
@@ -110,4 +114,4 @@ async fn exchange(cluster: &Cluster, command: &str, request: &str) -> anyhow::Re
     Ok(response)
 }
 
-const TOKEN: &str = "the-token-of-the-tests";
+pub(super) const TOKEN: &str = "the-token-of-the-tests";

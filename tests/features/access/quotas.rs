@@ -3,7 +3,8 @@
 use anyhow::{Context, ensure};
 
 use super::{connect, everywhere, until_logged};
-use starling::{Client, ErrorKind, Profile, Quota};
+use starling::wire::EntryForm;
+use starling::{Client, ErrorKind, Key, Kind, Profile, Quota};
 use starling_tests::cluster::{Cluster, Options, fetch};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -51,5 +52,23 @@ async fn a_client_above_its_quota_is_told_to_wait_and_slows_no_other() -> anyhow
     }
     let entry = [("who", "client/batch"), ("result", "over_quota")];
     until_logged(&cluster, &entry).await?;
+
+    // A page has the keys that the quota allows in a sixteenth of a second.
+    for sort in ["a", "b", "c"] {
+        admin.bucket("carts").put(Key::new("p", sort), "v").await?;
+    }
+    let quota = Quota {
+        requests_per_second: 32,
+        ..Quota::default()
+    };
+    everywhere(|| admin.set_quota("batch", Some(quota))).await?;
+    let batch = Client::builder_of_url(&url)?.connect().await?;
+    let keys = batch.bucket("carts").keys();
+    let mut keys = keys.with_contents(Kind::Value, EntryForm::Outline, 100);
+    let mut lengths = Vec::new();
+    while let Some(page) = keys.next_entries().await? {
+        lengths.push(page.len());
+    }
+    assert_eq!((lengths.iter().sum(), lengths.iter().max()), (4, Some(&2)));
     cluster.finish()
 }

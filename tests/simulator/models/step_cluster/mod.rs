@@ -21,6 +21,7 @@ mod laggards;
 mod lifetimes;
 mod lost_replicas;
 mod one_copy;
+mod pages;
 mod passes;
 mod read_back;
 mod refills;

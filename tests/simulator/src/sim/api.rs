@@ -73,9 +73,22 @@ impl Simulation {
                 finished: reports.then(|| self.clients[client].finished.finished()),
             })
         };
+        let is_in_session = self.plan.has(Feature::Sessions);
+        let page = match &work {
+            SessionWork::Read(read) if current.calls == 1 => {
+                let n = subject.vnode.n.into();
+                self.page_for(read, n, current.operation as u64, is_in_session)
+            }
+            _ => None,
+        };
+        let work = match page {
+            Some(Request::Scan(scan)) => SessionWork::Scan(scan),
+            Some(entries) => return entries,
+            None => work,
+        };
         match work {
             SessionWork::Write(write) if asked.is_load => self.load_of(current, write),
-            work if self.plan.has(Feature::Sessions) => {
+            work if is_in_session => {
                 let token = self.clients[client].session.token(subject.vnode);
                 let seen = token.map(Into::into).into_iter().collect();
                 Request::InSession(Box::new(SessionRequest { seen, work }))

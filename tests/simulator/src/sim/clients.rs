@@ -38,7 +38,7 @@ pub(crate) struct Client {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CurrentOperation {
     pub(crate) operation: usize,
-    calls: u32,
+    pub(crate) calls: u32,
     /// The number of attempts in all calls of the operation.
     attempts: u32,
     /// Whether an earlier call may have been applied.
@@ -326,9 +326,9 @@ impl Simulation {
         // Sometimes the client keeps its old context, so that its next write uses a stale one.
         if self.chance(0.8) {
             let token = tokens.contexts.into_iter().next().unwrap_or_default();
-            self.clients[client]
-                .contexts
-                .insert(subject, (done.context, token));
+            // A page has no context for a key that it leaves out.
+            let learnt = (!token.is_empty()).then_some((subject, (done.context, token)));
+            self.clients[client].contexts.extend(learnt);
         }
         self.end_operation(client, current.operation, ClientOutcome::Succeeded);
     }

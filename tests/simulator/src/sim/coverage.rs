@@ -226,6 +226,8 @@ pub const SOMETIMES: &[&str] = &[
     "a vnode restarted after damage",
     "a vnode went into quarantine",
     "a wall clock jumped",
+    "a key was read from a page",
+    "a replica ended a page early",
     "a wall clock was wrong by hours",
     "a watcher crashed",
     "a watcher got a clear",

@@ -13,8 +13,9 @@ use super::simulation::Simulation;
 use crate::invariants::Violation;
 use ring::VnodeId;
 use wire::{
-    FailureKind, KeysRequest, LeaseAction, NOTHING_SHOWN, Page, Request, Response, ScanRequest,
-    Scope, StrongAction, WatchRequest, WatchResponse, WatchScope, WatchStart,
+    EntriesRequest, EntryForm, FailureKind, KeysRequest, LeaseAction, NOTHING_SHOWN, Page, Request,
+    Response, ScanRequest, Scope, StrongAction, WatchRequest, WatchResponse, WatchScope,
+    WatchStart,
 };
 
 /// A request whose time is measured.
@@ -34,6 +35,7 @@ enum RequestKind {
     Read,
     Scan,
     Keys,
+    Entries,
     ExactWrite,
     RefusedWrite,
     StrongWrite,
@@ -57,7 +59,7 @@ impl RequestKind {
         let may_be_paused = matches!(death, Death::Hang | Death::PowerCut);
         MS * match self {
             Self::ExactWrite | Self::RefusedWrite if may_be_paused => 1_200,
-            Self::Write | Self::Read | Self::Scan | Self::Keys => 200,
+            Self::Write | Self::Read | Self::Scan | Self::Keys | Self::Entries => 200,
             Self::ExactWrite | Self::RefusedWrite => 200,
             // The next owner waits 200 ms for the proposer. If it has taken over lately, it waits
             // as long again for a relay.
@@ -115,13 +117,14 @@ impl Simulation {
         owners: &[usize],
     ) -> Result<Vec<RequestKind>, Violation> {
         use RequestKind::{
-            Acquire, ExactWrite, Keys, Read, RefusedWrite, Scan, StrongWrite, Write,
+            Acquire, Entries, ExactWrite, Keys, Read, RefusedWrite, Scan, StrongWrite, Write,
         };
         // With several regions, a remote proposer gets a second to answer, which exceeds the bound.
         let strong = [StrongWrite, Acquire].into_iter();
         let strong = strong.filter(|_| self.plan.regions == 1 && self.has_bucket(leases::BUCKET));
         let mut kinds = vec![Write, Read, Scan, Keys, ExactWrite, RefusedWrite];
         kinds.extend(strong);
+        kinds.extend(self.plan.has(Feature::Pages).then_some(Entries));
         for kind in kinds {
             let caller = Caller::Timed(self.timed.len());
             self.start_timed_call(kind, vnode, owners);
@@ -257,15 +260,24 @@ impl Simulation {
                     scope: Scope::Local,
                 });
             }
-            (RequestKind::Keys, _) => {
-                request = Request::Keys(KeysRequest {
+            (RequestKind::Keys | RequestKind::Entries, _) => {
+                let keys = KeysRequest {
                     bucket: bucket.to_owned(),
                     ring_partition: vnode.partition.0,
                     cursor: None,
                     r: None,
                     timeout_ms: 0,
                     scope: Scope::Local,
-                });
+                };
+                request = match kind {
+                    RequestKind::Keys => Request::Keys(keys),
+                    _ => Request::Entries(EntriesRequest {
+                        keys,
+                        kind: probes::KIND,
+                        form: EntryForm::Contents,
+                        limit: 10,
+                    }),
+                };
             }
             _ => {}
         }

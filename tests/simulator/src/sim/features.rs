@@ -61,6 +61,8 @@ features! {
     MonotonicReads 30 "a monotonic read was checked",
     /// Reads outside of sessions ask for all keys of their bucket at once.
     ManyKeys 35 "a key of many was checked",
+    /// Most reads take their key from a page.
+    Pages 20 "a key was read from a page",
     /// Clients read and write strong keys.
     StrongKeys 25 "a strong write was applied",
     /// Clients compete for a lease.

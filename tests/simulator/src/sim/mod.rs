@@ -82,6 +82,7 @@ mod node;
 mod observations;
 mod operators;
 mod owners;
+mod pages;
 mod pings;
 mod plan;
 pub(crate) mod probes;

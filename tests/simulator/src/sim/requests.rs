@@ -5,6 +5,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::backups::Asked;
 use super::features::Feature;
+use super::pages::SoughtKey;
 use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation};
 use super::snapshots::Shown;
@@ -57,6 +58,7 @@ pub(crate) struct Sent {
     bucket: String,
     /// The generation of that bucket, if the checks must know which one the request reaches.
     generation: Option<BucketId>,
+    sought: Option<Box<SoughtKey>>,
 }
 
 /// A caller that waits for a response, or an operator.
@@ -68,6 +70,7 @@ pub(crate) struct Pending {
     caller: Caller,
     generation: Option<BucketId>,
     began: Instant,
+    sought: Option<Box<SoughtKey>>,
 }
 
 /// The response of a node, with details that only the checks see.
@@ -122,6 +125,7 @@ impl Simulation {
                 bytes: markers.bytes().chain(encode(request)).collect(),
                 bucket: request.bucket().unwrap_or_default().to_owned(),
                 generation: self.generation_for(caller),
+                sought: self.sought_key(caller, request).map(Box::new),
             }),
         );
     }
@@ -207,6 +211,7 @@ impl Simulation {
             caller,
             generation: self.generation_at(node, &sent.bucket),
             began: now,
+            sought: sent.sought.clone(),
         };
         let asker = (self.requester_of(caller), Some(pending));
         match self.hand_to_server(node, ticket, asker, &sent.bytes) {
@@ -310,7 +315,10 @@ impl Simulation {
         let Some(pending) = client.asked else {
             return self.end_command(node, ticket, &response);
         };
-        let (response, result) = self.first_of_many(ticket, response, result);
+        let (mut response, mut result) = self.first_of_many(ticket, response, result);
+        if let Some(sought) = &pending.sought {
+            self.narrow_page(ticket, sought, &mut response, &mut result);
+        }
         let mut shown = None;
         if let Some(result) = &result {
             shown = self.observe_operation(node, ticket, &pending, result, &response);

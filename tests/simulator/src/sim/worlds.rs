@@ -155,6 +155,7 @@ const COMMON: Shares = &[
     (Feature::Duplicates, 20),
     (Feature::InlineReads, 50),
     (Feature::SmallMessages, 20),
+    (Feature::Pages, 15),
 ];
 
 const DUPLICATES: Shares = &[

@@ -17,6 +17,7 @@ use super::calls::CallEnd;
 use super::features::Feature;
 use super::ledger::TestKey;
 use super::node::SimNode;
+use super::pages::page_of_fields;
 use super::queue::{Instant, MS, SECOND};
 use super::regions::region_of;
 use super::requests::Caller;
@@ -218,7 +219,7 @@ impl Simulation {
             };
             self.begin_turn(index, wish);
         }
-        let key = Key::new(self.turns.keys[index].name.clone(), "");
+        let key = self.turn_key(index);
         let mut owners = self.readable_owners(vnode_of(
             self.plan.bits,
             &TurnBucket::name(index),
@@ -236,6 +237,10 @@ impl Simulation {
         };
         let request = self.turn_request(index, key);
         self.call(Caller::Turn(index), request, &owners);
+    }
+
+    pub(super) fn turn_key(&self, index: usize) -> Key {
+        Key::new(self.turns.keys[index].name.clone(), "")
     }
 
     /// Wakes the callers that wait for the sweep of a lifetime. Returns whether there are any.
@@ -304,7 +309,18 @@ impl Simulation {
                 durability: None,
             };
             list_change.inspect(|change| change.select_page(&current.wish, &mut read));
-            return Request::Read(read);
+            let is_first_call = list_change.is_none() && current.began == self.queue.now();
+            let number = current.operation.sequence;
+            return match self.page_for(&read, self.plan.n.into(), number, false) {
+                Some(_)
+                    if is_first_call && bucket.kind == Kind::Map && number.is_multiple_of(3) =>
+                {
+                    let part = page_of_fields(number / 6);
+                    Request::Read(ReadRequest { part, ..read })
+                }
+                Some(page) if is_first_call => page,
+                Some(_) | None => Request::Read(read),
+            };
         }
         let mut edits = current.wish.edits.clone();
         list_change.inspect(|change| change.aim(&mut edits, |item| &item.position));
@@ -538,7 +554,7 @@ impl Simulation {
         let mut records =
             states.filter_map(|state| state.buckets.of_name(&TurnBucket::name(index)));
         records.any(|record| {
-            let key = Key::new(self.turns.keys[index].name.clone(), "");
+            let key = self.turn_key(index);
             self.turns
                 .truncated
                 .contains(&subject_of(self.plan.bits, record, key).prefix)
