@@ -24,6 +24,7 @@ fn no_candidates(_: &Request) -> Action {
         order: IndexOrder::Text,
         r: 2,
         definition: None,
+        lacks_defaults: false,
     };
     Action::Reply(Response::Candidates(Box::new(FindResponse {
         basis,

@@ -55,6 +55,11 @@ pub enum BucketChange {
     DropIndex(FieldPath),
     /// Like `CreateIndex`, for any index.
     DefineIndex(IndexDefinition),
+    /// Like `DefineIndex`, and records for a new index that documents lack its field. It needs
+    /// format 9.
+    DefineIndexLackingDefaults(IndexDefinition),
+    /// Ends that record, because the documents store their defaults. Nodes of 0.6.0 refuse this.
+    ConfirmDefaults(IndexDefinition),
 }
 
 impl BucketChange {
@@ -70,7 +75,9 @@ impl BucketChange {
             | Self::RaiseTerm(_)
             | Self::CreateIndex(_)
             | Self::DropIndex(_)
-            | Self::DefineIndex(_) => None,
+            | Self::DefineIndex(_)
+            | Self::DefineIndexLackingDefaults(_)
+            | Self::ConfirmDefaults(_) => None,
         }
     }
 
@@ -87,7 +94,9 @@ impl BucketChange {
     pub fn declared_index(&self) -> Option<IndexDefinition> {
         match self {
             Self::CreateIndex(index) => Some(index.into()),
-            Self::DefineIndex(index) => Some(index.clone()),
+            Self::DefineIndex(index) | Self::DefineIndexLackingDefaults(index) => {
+                Some(index.clone())
+            }
             _ => None,
         }
     }

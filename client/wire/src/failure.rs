@@ -67,6 +67,10 @@ impl FailureCode {
     pub const UNKNOWN_INDEX: Self = Self::of("unknown_index");
     /// Too few owners have finished building the index of a find.
     pub const INDEX_BUILDING: Self = Self::of("index_building");
+    /// The documents have values that a new index would skip.
+    pub const MISFIT_VALUES: Self = Self::of("misfit_values");
+    /// A typed find would miss documents that lack its field. `store_defaults` completes them.
+    pub const MISSING_DEFAULTS: Self = Self::of("missing_defaults");
 
     const fn of(name: &'static str) -> Self {
         Self(Cow::Borrowed(name))

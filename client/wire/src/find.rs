@@ -123,8 +123,12 @@ pub struct FindBasis {
     /// The r of the request, or the bucket's default.
     pub r: u8,
     /// The index, unless it is plain.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub definition: Option<IndexDefinition>,
+    /// Documents lacked the field when the index was created, and their defaults are not stored
+    /// yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_defaults: bool,
 }
 
 /// The candidates in a range of an index.

@@ -153,6 +153,7 @@ mod tests {
             order: Text,
             r: 2,
             definition: None,
+            lacks_defaults: false,
         };
         FindResponse {
             basis,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ForeignNode, IndexBuild, Role, Status};
+use super::{ForeignNode, IndexBuild, IndexOmissions, Role, Status};
 
 /// A node's local status. No peer is contacted, so the answer is immediate even during an outage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +75,9 @@ pub struct Vitals {
     /// The indexes that the node has not finished building.
     #[serde(default)]
     pub index_builds: Vec<IndexBuild>,
+    /// The indexes that skip values or lack defaults.
+    #[serde(default)]
+    pub index_omissions: Vec<IndexOmissions>,
 }
 
 /// The large users of a node's memory, in bytes.

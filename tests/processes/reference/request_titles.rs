@@ -78,7 +78,10 @@ pub(super) fn name(request: &Request) -> &'static str {
 fn title_of_bucket_change(change: &BucketChange) -> &'static str {
     match change {
         BucketChange::Set(_) => "`bucket set`",
-        BucketChange::CreateIndex(_) | BucketChange::DefineIndex(_) => "`index create`",
+        BucketChange::CreateIndex(_)
+        | BucketChange::DefineIndex(_)
+        | BucketChange::DefineIndexLackingDefaults(_) => "`index create`",
+        BucketChange::ConfirmDefaults(_) => "`store_defaults`: its last step",
         BucketChange::DropIndex(_) => "`index drop`",
         BucketChange::RaiseTerm(_) => "`restore`: versions of strong keys",
         BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => "`bucket empty`",

@@ -117,6 +117,21 @@ impl FieldIndex {
         self.leaf_of(row).is_some()
     }
 
+    /// Returns whether a value, and each of its indexed members, has a place in its order.
+    pub(crate) fn fits(&self, value: &[u8]) -> bool {
+        match &self.definition {
+            Some(definition) => definition.misfit(value).is_none(),
+            None => self.term(value).is_some(),
+        }
+    }
+
+    /// Returns the type and the part of a row of the indexed field, whatever its kind.
+    pub(crate) fn field_row<'a>(&self, row: &'a [u8]) -> Option<(Leaf, &'a [u8])> {
+        let suffix = row.get(prefix_of(row)?.len()..)?;
+        let (&code, part) = suffix.strip_prefix(&self.path[..])?.split_first()?;
+        Some((Leaf::of(code)?, part))
+    }
+
     /// Returns the keys of the entries for a stored row of the index's bucket.
     pub(crate) fn entries(
         &self,
@@ -166,9 +181,7 @@ impl FieldIndex {
 
     /// Returns the type and the part of an indexed row.
     fn leaf_of<'a>(&self, row: &'a [u8]) -> Option<(Leaf, &'a [u8])> {
-        let suffix = row.get(prefix_of(row)?.len()..)?;
-        let (&code, part) = suffix.strip_prefix(&self.path[..])?.split_first()?;
-        let leaf = Leaf::of(code)?;
+        let (leaf, part) = self.field_row(row)?;
         matches!(
             leaf,
             Leaf::Register | Leaf::Element | Leaf::GrowElement | Leaf::RemoveWinsElement

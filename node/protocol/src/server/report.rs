@@ -230,6 +230,7 @@ impl<C, P> Description<'_, C, P> {
                     .filter(|vnode| vnode.id.n == n)
                     .count()
             }),
+            index_omissions: api.index_omissions(&statistics.index_skips),
             clock_dispute: (statistics.clock_dispute)
                 .map(|(peer, ahead_ms)| (api.name_of(peer), ahead_ms)),
             ..self.measured.vitals.clone()

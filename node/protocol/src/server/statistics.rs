@@ -38,6 +38,8 @@ pub struct Statistics {
     pub takeovers: u64,
     /// The sum of the vnodes' progress for each index, in percent of one vnode.
     pub index_progress: BTreeMap<IndexId, u64>,
+    /// How many values each index skips in the vnodes.
+    pub index_skips: BTreeMap<IndexId, u64>,
     /// How often a vnode has rebuilt a damaged index.
     pub index_rebuilds: u64,
     /// What watches cost.
@@ -194,6 +196,7 @@ impl Statistics {
             refill: manager.refill(now),
             takeovers: manager.takeovers(),
             index_progress: manager.index_progress(),
+            index_skips: manager.index_skips(),
             index_rebuilds: manager.index_rebuilds(),
             watches: manager.watch_counts(),
             each,
@@ -271,6 +274,9 @@ impl Statistics {
         self.index_rebuilds += other.index_rebuilds;
         for (&index, percent) in &other.index_progress {
             *self.index_progress.entry(index).or_default() += percent;
+        }
+        for (&index, count) in &other.index_skips {
+            *self.index_skips.entry(index).or_default() += count;
         }
         self.watches += other.watches;
         self.quarantined.extend(other.quarantined.clone());

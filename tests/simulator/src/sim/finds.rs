@@ -126,6 +126,8 @@ impl Simulation {
         for (_, index) in indexes() {
             let change = match self.chance(0.1) {
                 true => BucketChange::DropIndex(index.name),
+                false if self.chance(0.2) => BucketChange::DefineIndexLackingDefaults(index),
+                false if self.chance(0.1) => BucketChange::ConfirmDefaults(index),
                 false => BucketChange::declaring(index),
             };
             let name = BUCKET.to_owned();

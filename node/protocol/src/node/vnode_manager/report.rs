@@ -75,6 +75,12 @@ impl VnodeManager {
             })
     }
 
+    /// Returns how many values each index skips in the vnodes that serve.
+    pub(crate) fn index_skips(&self) -> BTreeMap<IndexId, u64> {
+        let serves = |id: &_| self.vnodes.get(id).is_some();
+        self.vnodes.field_indexes.skips(serves)
+    }
+
     /// Returns how often a vnode has rebuilt a damaged index since the node started.
     pub fn index_rebuilds(&self) -> u64 {
         self.vnodes.field_indexes.rebuilds

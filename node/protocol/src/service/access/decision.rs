@@ -252,9 +252,10 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
             ("list_indexes", Need::AnyRight(name))
         }
         Request::ChangeBucket { name, change } => match change {
-            BucketChange::CreateIndex(_) | BucketChange::DefineIndex(_) => {
-                ("create_index", manages(name))
-            }
+            BucketChange::CreateIndex(_)
+            | BucketChange::DefineIndex(_)
+            | BucketChange::DefineIndexLackingDefaults(_) => ("create_index", manages(name)),
+            BucketChange::ConfirmDefaults(_) => ("confirm_defaults", manages(name)),
             BucketChange::DropIndex(_) => ("drop_index", manages(name)),
             BucketChange::Set(_) | BucketChange::RaiseTerm(_) => ("set_bucket", manages(name)),
             BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => {

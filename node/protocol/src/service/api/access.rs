@@ -79,6 +79,9 @@ impl ClientApi {
                     HIDDEN.clone_into(&mut build.bucket);
                     HIDDEN.clone_into(&mut build.field);
                 }
+                if let Some(vitals) = &mut status.vitals {
+                    (vitals.index_omissions).retain(|index| has_any_right(&index.bucket));
+                }
             }
             Response::Traffic(report) => {
                 for hot in &mut report.keys {

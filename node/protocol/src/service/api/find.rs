@@ -12,8 +12,8 @@ use crate::coordinator::OperationError;
 use common::time::Moment;
 use ring::ReplicaCount;
 use wire::{
-    Failure, FindBasis, FindRequest, IndexBuild, MAX_CANDIDATES, MAX_INDEX_MEMBERS, MAX_KEY,
-    Partitions,
+    Failure, FindBasis, FindRequest, IndexBuild, IndexOmissions, MAX_CANDIDATES, MAX_INDEX_MEMBERS,
+    MAX_KEY, Partitions,
 };
 
 impl ClientApi {
@@ -70,6 +70,7 @@ impl ClientApi {
                 index: range.hash,
                 order: index.order(),
                 r,
+                lacks_defaults: bucket.lacks_defaults(&declared),
                 definition: (!is_plain).then_some(declared),
             },
             search: IndexSearch {
@@ -121,6 +122,24 @@ impl ClientApi {
             }
         }
         builds
+    }
+
+    /// Returns the indexes that leave something out. `skipped` has the counts of the vnodes.
+    pub(crate) fn index_omissions(&self, skipped: &BTreeMap<IndexId, u64>) -> Vec<IndexOmissions> {
+        let clusters = self.cluster().into_iter();
+        let all = clusters
+            .flat_map(|cluster| cluster.buckets.iter())
+            .flat_map(|bucket| {
+                let indexes = bucket.index_definitions().zip(bucket.field_indexes());
+                indexes.map(|(declared, index)| IndexOmissions {
+                    bucket: bucket.name.clone(),
+                    name: declared.name.to_string(),
+                    skipped: skipped.get(&index.id).copied().unwrap_or(0),
+                    lacks_defaults: bucket.lacks_defaults(&declared),
+                })
+            });
+        all.filter(|index| index.skipped > 0 || index.lacks_defaults)
+            .collect()
     }
 }
 

@@ -183,7 +183,9 @@ pub fn describe_change(request: &Request) -> String {
             BucketChange::CreateIndex(index) => {
                 format!("{name} field={} order={}", index.field, index.order)
             }
-            BucketChange::DefineIndex(index) => {
+            BucketChange::DefineIndex(index)
+            | BucketChange::DefineIndexLackingDefaults(index)
+            | BucketChange::ConfirmDefaults(index) => {
                 format!(
                     "{name} name={} field={} order={}",
                     index.name,

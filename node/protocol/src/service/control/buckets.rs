@@ -28,6 +28,9 @@ impl BucketTask {
             Self::Change(change) if change.declares_index_within() && gate.format < 9 => {
                 Err(failure::index_needs_upgrade())
             }
+            Self::Change(BucketChange::DefineIndexLackingDefaults(_)) if gate.format < 9 => {
+                Err(failure::defaults_need_upgrade())
+            }
             Self::Create(_) | Self::Change(_) => Ok(()),
         }
     }

@@ -255,7 +255,7 @@ fn feeds() -> Vec<Request> {
     ]
 }
 
-fn index_requests() -> [Request; 6] {
+fn index_requests() -> [Request; 8] {
     let name = || Kind::Map.name().to_owned();
     let change = |change| Request::ChangeBucket {
         name: name(),
@@ -284,6 +284,8 @@ fn index_requests() -> [Request; 6] {
         },
         change(BucketChange::CreateIndex(index())),
         change(BucketChange::DefineIndex((&index()).into())),
+        change(BucketChange::DefineIndexLackingDefaults((&index()).into())),
+        change(BucketChange::ConfirmDefaults((&index()).into())),
         change(BucketChange::DropIndex(index().field)),
     ]
 }

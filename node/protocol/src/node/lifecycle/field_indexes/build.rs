@@ -1,4 +1,11 @@
 //! One vnode's part of a secondary index, and its marker in the store.
+//!
+//! ```text
+//!   marker   the build | its skipped values | checksum u64
+//! ```
+//!
+//! 0.6.0 ignores the skipped values, and writes none. A build without them reads its rows once
+//! more, while it serves finds.
 
 use std::ops::ControlFlow;
 
@@ -6,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::skipped::{Skipped, is_skipped};
 use crate::base::bucket_index::BucketRows;
 use crate::base::field_index::FieldIndex;
 use crate::base::keys::{bucket_of, data_range, successor, token_of};
@@ -27,6 +35,8 @@ pub(super) struct Build {
     /// before this build was loaded.
     #[serde(skip)]
     pub(super) swept_digest: Option<u64>,
+    #[serde(skip)]
+    pub(super) skipped: Skipped,
 }
 
 impl Build {
@@ -37,24 +47,43 @@ impl Build {
             digest: 0,
             next_row: Some(ByteBuf::new()),
             swept_digest: None,
+            skipped: Skipped::default(),
         }
     }
 
     /// Decodes a marker. Returns `None` if it is damaged.
     pub(super) fn decode(key: &[u8], marker: &[u8]) -> Option<Self> {
         let (bytes, sum) = marker.split_last_chunk()?;
-        (*sum == checksum(key, bytes)).then(|| rmp_serde::from_slice(bytes).ok())?
+        let mut bytes = (*sum == checksum(key, bytes)).then_some(bytes)?;
+        let build: Self = rmp_serde::from_read(&mut bytes).ok()?;
+        let skipped = rmp_serde::from_slice(bytes).unwrap_or_default();
+        Some(Self { skipped, ..build })
     }
 
     pub(super) fn save(&self, vnode: VnodeId, stage: &mut Stage<'_>) {
         let key = self.index.id.marker_key(vnode);
         let mut marker = wire::encode_own(self);
+        marker.extend(wire::encode_own(&self.skipped));
         marker.extend(checksum(&key, &marker));
         stage.put(Table::Meta, key, marker);
     }
 
     pub(super) fn is_complete(&self) -> bool {
         self.next_row.is_none()
+    }
+
+    /// Returns whether the build is complete, and has counted its skipped values.
+    pub(super) fn is_checked(&self) -> bool {
+        self.upcoming_row().is_none()
+    }
+
+    fn upcoming_row(&self) -> Option<&ByteBuf> {
+        self.next_row.as_ref().or(self.skipped.next_row.as_ref())
+    }
+
+    /// Returns whether the count of skipped values must follow the changes of a row.
+    pub(super) fn has_counted(&self, row: &[u8]) -> bool {
+        self.skipped.has_passed(row) && self.index.field_row(row).is_some()
     }
 
     /// Returns whether the entries must follow the changes of a row.
@@ -96,7 +125,7 @@ impl Build {
         self.swept_digest = self.swept_digest.map(|digest| digest ^ xxh3_64(entry));
     }
 
-    /// Returns the next `entries` rows to index.
+    /// Returns the next `entries` rows to index, or to count.
     pub(super) fn upcoming(
         &self,
         vnode: VnodeId,
@@ -106,13 +135,13 @@ impl Build {
         let (start, end) = data_range(vnode, bits);
         Some(ReadAhead {
             table: Table::Data,
-            keys: self.next_row.as_ref()?.to_vec().max(start)..end,
+            keys: self.upcoming_row()?.to_vec().max(start)..end,
             entries,
             reverse: false,
         })
     }
 
-    /// Indexes the next rows. After an error, nothing has changed.
+    /// Indexes and counts the next rows. After an error, nothing has changed.
     pub(super) fn step(
         &mut self,
         vnode: VnodeId,
@@ -132,7 +161,9 @@ impl Build {
             vnode,
             bucket,
         };
-        let mut entries = Vec::new();
+        let builds = !self.is_complete();
+        let counts = self.upcoming_row() == self.skipped.next_row.as_ref();
+        let (mut entries, mut skipped) = (Vec::new(), 0);
         let last = rows.pass(
             Table::Data,
             &keys.start,
@@ -140,7 +171,10 @@ impl Build {
             budget,
             &mut |row, stored| {
                 if bucket_of(row) == Some(bucket) {
-                    entries.extend(self.index.entries(row, Some(stored))?);
+                    if builds {
+                        entries.extend(self.index.entries(row, Some(stored))?);
+                    }
+                    skipped += u64::from(is_skipped(&self.index, row, Some(stored)));
                 }
                 Ok(ControlFlow::Continue(()))
             },
@@ -148,7 +182,14 @@ impl Build {
         for entry in entries {
             self.change_entry(entry, true, swept_to, stage);
         }
-        self.next_row = last.map(|last| successor(&last).into());
+        let next_row = last.map(|last| ByteBuf::from(successor(&last)));
+        if counts {
+            self.skipped.count += skipped;
+            self.skipped.next_row.clone_from(&next_row);
+        }
+        if builds {
+            self.next_row = next_row;
+        }
         self.save(vnode, stage);
         Ok(())
     }

@@ -10,11 +10,13 @@
 //! markers, and the sweep deletes the entries later.
 
 mod build;
+mod skipped;
 mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::build::Build;
+use self::skipped::is_skipped;
 use self::sweep::Sweep;
 use super::Vnodes;
 use crate::base::field_index::{FieldIndex, IndexId, IndexSearch, markers_of_vnode};
@@ -34,7 +36,7 @@ type BuildKey = (VnodeId, IndexId);
 pub(crate) struct FieldIndexes {
     /// For a vnode that serves, these equal its markers.
     builds: BTreeMap<BuildKey, Build>,
-    /// Every vnode that serves has a complete build of each declared index, and no other build.
+    /// Every vnode that serves has a checked build of each declared index, and no other build.
     is_settled: bool,
     sweep: Sweep,
     /// How many builds the sweep has found damaged since the node started.
@@ -91,6 +93,17 @@ impl FieldIndexes {
         sums
     }
 
+    /// Returns how many values each index skips in the vnodes that serve.
+    pub(crate) fn skips(&self, serves: impl Fn(&VnodeId) -> bool) -> BTreeMap<IndexId, u64> {
+        let mut sums = BTreeMap::new();
+        for (&(vnode, index), build) in &self.builds {
+            if build.skipped.count > 0 && serves(&vnode) {
+                *sums.entry(index).or_default() += build.skipped.count;
+            }
+        }
+        sums
+    }
+
     /// Stages the entries for the changed rows. Call this once, at the end of a batch.
     pub(crate) fn update(&mut self, bits: QBits, stage: &mut Stage<'_>) {
         if self.builds.is_empty() {
@@ -102,16 +115,19 @@ impl FieldIndexes {
                 continue;
             };
             let [first, last] = [0, u64::MAX].map(|hash| (vnode, IndexId { bucket, hash }));
-            for (&key, build) in self
-                .builds
-                .range(first..=last)
-                .filter(|(_, build)| build.has_indexed(row))
-            {
-                let before = stage
-                    .source()
-                    .get(Table::Data, row)
-                    .and_then(|stored| build.index.entries(row, stored.as_deref()));
-                changes.push((key, before, build.index.entries(row, staged)));
+            for (&key, build) in self.builds.range(first..=last) {
+                let (is_indexed, is_counted) = (build.has_indexed(row), build.has_counted(row));
+                if !is_indexed && !is_counted {
+                    continue;
+                }
+                // The entries of a row, and whether it counts as skipped.
+                let effect_of = |stored: Option<&[u8]>| {
+                    let entries = build.index.entries(row, stored.filter(|_| is_indexed))?;
+                    Ok((entries, is_counted && is_skipped(&build.index, row, stored)))
+                };
+                let stored = stage.source().get(Table::Data, row);
+                let before = stored.and_then(|stored| effect_of(stored.as_deref()));
+                changes.push((key, before, effect_of(staged)));
             }
         }
         for (key, before, after) in changes {
@@ -121,10 +137,13 @@ impl FieldIndexes {
                 self.abandon(key, stage);
                 continue;
             };
-            for entry in before.symmetric_difference(&after) {
+            let ((old_entries, was_skipped), (entries, is_skipped)) = (&before, &after);
+            let count = build.skipped.count + u64::from(*is_skipped);
+            build.skipped.count = count.saturating_sub((*was_skipped).into());
+            for entry in old_entries.symmetric_difference(entries) {
                 build.change_entry(
                     entry.clone(),
-                    after.contains(entry),
+                    entries.contains(entry),
                     &self.sweep.position,
                     stage,
                 );
@@ -214,14 +233,20 @@ impl Vnodes {
         batch: &mut Batch<'_>,
     ) -> Result<bool, SourceError> {
         let bits = self.topology.bits();
-        let all = declared.iter().flat_map(|index| {
-            self.keys()
-                .filter(|vnode| vnode.n == index.n)
-                .map(move |&vnode| (vnode, index))
-        });
-        let unfinished =
-            all.filter(|(vnode, index)| !self.field_indexes.is_complete((*vnode, index.id)));
-        let unfinished = Vec::from_iter(unfinished.take(VNODES_PER_STEP));
+        let all = || {
+            declared.iter().flat_map(|index| {
+                self.keys()
+                    .filter(|vnode| vnode.n == index.n)
+                    .map(move |&vnode| (vnode, index))
+            })
+        };
+        let builds = &self.field_indexes.builds;
+        let build = |(vnode, index): &(VnodeId, &FieldIndex)| builds.get(&(*vnode, index.id));
+        let incomplete = all().filter(|it| !build(it).is_some_and(Build::is_complete));
+        // Finds wait for a build, but not for a count.
+        let unchecked = all()
+            .filter(|it| build(it).is_some_and(|build| build.is_complete() && !build.is_checked()));
+        let unfinished = Vec::from_iter(incomplete.chain(unchecked).take(VNODES_PER_STEP));
         self.field_indexes.is_settled = unfinished.is_empty();
         let mut budget = Budget::step(rows);
         for &(vnode, index) in &unfinished {

@@ -31,6 +31,12 @@ pub(crate) fn index_needs_upgrade() -> Failure {
     with_code(FailureCode::UPGRADE_NOT_FINISHED, bad_request(&message))
 }
 
+pub(crate) fn defaults_need_upgrade() -> Failure {
+    let message = "the cluster's format cannot record that documents lack an indexed field; no \
+                   index was created: upgrade all nodes, and run `starling upgrade finish`";
+    with_code(FailureCode::UPGRADE_NOT_FINISHED, bad_request(&message))
+}
+
 pub(crate) fn partition_key_missing(index: &IndexDefinition) -> Failure {
     bad_request(&format!(
         "{index}, and the find names no partition key; nothing was read: name one with `within`, \

@@ -18,8 +18,8 @@ pub(crate) use access::{
 };
 pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_missing};
 pub(crate) use find::{
-    find_refused, index_needs_upgrade, index_of_later_release, index_spans_partition_keys,
-    partition_key_missing, unknown_index, unsuitable_index,
+    defaults_need_upgrade, find_refused, index_needs_upgrade, index_of_later_release,
+    index_spans_partition_keys, partition_key_missing, unknown_index, unsuitable_index,
 };
 pub(super) use operations::{
     Work, in_region, of_operation, session_behind, too_many_bytes, unknown_archive,

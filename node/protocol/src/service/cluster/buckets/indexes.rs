@@ -1,6 +1,8 @@
 //! The secondary indexes that a bucket declares.
 
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::{BucketError, BucketRecord};
 use crate::base::field_index::FieldIndex;
@@ -10,14 +12,31 @@ use wire::{
 };
 
 /// Ballots decide one change after the other, so the greater value is the later one.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub(super) struct DeclaredIndexes {
     revision: u64,
     /// The plain ones.
     indexes: Vec<Index>,
     /// Format 8 has added these.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     others: Vec<IndexDefinition>,
+    /// The names of the indexes whose field some documents lack. Format 9 has added these.
+    #[serde(default)]
+    lacking_defaults: BTreeSet<FieldPath>,
+}
+
+/// Leaves out the last fields while they are empty, as 0.6.0 does: digests cover these bytes.
+impl Serialize for DeclaredIndexes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (revision, indexes, others) = (self.revision, &self.indexes, &self.others);
+        if !self.lacking_defaults.is_empty() {
+            (revision, indexes, others, &self.lacking_defaults).serialize(serializer)
+        } else if others.is_empty() {
+            (revision, indexes).serialize(serializer)
+        } else {
+            (revision, indexes, others).serialize(serializer)
+        }
+    }
 }
 
 impl BucketRecord {
@@ -46,10 +65,49 @@ impl BucketRecord {
         self.index_definitions().find(|index| index.name == *name)
     }
 
-    /// Returns whether a change declares an index that the bucket has already.
+    /// Returns whether documents lacked the field when an index was created, and still may.
+    pub fn lacks_defaults(&self, index: &IndexDefinition) -> bool {
+        self.declared.lacking_defaults.contains(&index.name)
+    }
+
+    /// Returns whether the bucket has an index already as a change asks for it.
     pub(crate) fn has_index_of(&self, change: &BucketChange) -> bool {
+        if let BucketChange::ConfirmDefaults(index) = change {
+            return self.has_index(index) && !self.lacks_defaults(index);
+        }
         let wanted = change.declared_index();
-        self.index_definitions().any(|index| Some(index) == wanted)
+        wanted.is_some_and(|index| self.has_index(&index))
+    }
+
+    fn has_index(&self, index: &IndexDefinition) -> bool {
+        self.index_definitions().any(|known| known == *index)
+    }
+
+    /// Declares an index whose field some documents lack. An index that exists stays as it is, so
+    /// that no later document can stop the finds of a running program.
+    pub(super) fn create_index_lacking_defaults(
+        &mut self,
+        index: &IndexDefinition,
+        total: usize,
+    ) -> Result<(), BucketError> {
+        if !self.has_index(index) {
+            self.create_index(index.clone(), total)?;
+            self.declared.lacking_defaults.insert(index.name.clone());
+        }
+        Ok(())
+    }
+
+    pub(super) fn confirm_defaults(&mut self, index: &IndexDefinition) {
+        if self.has_index(index) && self.declared.lacking_defaults.remove(&index.name) {
+            self.declared.revision = self.declared.revision.saturating_add(1);
+        }
+    }
+
+    /// No document of an emptied bucket lacks a field.
+    pub(super) fn confirm_all_defaults(&mut self) {
+        for index in Vec::from_iter(self.index_definitions()) {
+            self.confirm_defaults(&index);
+        }
     }
 
     /// Declares an index in a cluster that has `total` indexes so far.
@@ -114,6 +172,7 @@ impl BucketRecord {
         if self.index_named(name).is_some() {
             self.declared.indexes.retain(|index| index.field != *name);
             self.declared.others.retain(|index| index.name != *name);
+            self.declared.lacking_defaults.remove(name);
             self.declared.revision = self.declared.revision.saturating_add(1);
         }
     }
@@ -125,7 +184,7 @@ mod tests {
     use ring::{NodeId, ReplicaCount};
     use wire::{
         BucketChange, IndexDefinition, IndexedValue, Kind, MAX_BUCKET_INDEXES, MAX_INDEXES,
-        ValueOrder,
+        OperationId, ValueOrder,
     };
 
     const STAMP: BucketStamp = BucketStamp {
@@ -151,6 +210,41 @@ mod tests {
             .filter(|number| create(&mut buckets, &(number / 70).to_string(), *number));
         assert_eq!(created.count(), MAX_INDEXES);
         assert_eq!(buckets.find("0").unwrap().index_count(), MAX_BUCKET_INDEXES);
+    }
+
+    #[test]
+    fn only_a_new_index_can_lack_defaults_and_a_stale_record_cannot_undo_their_confirmation() {
+        let mut buckets = Buckets::default();
+        assert!(create(&mut buckets, "b", 0));
+        let text = IndexedValue::Whole(ValueOrder::Text);
+        let [old, new] =
+            ["0", "1"].map(|name| IndexDefinition::new(None, name.parse().unwrap(), text.clone()));
+        let lacking = |buckets: &Buckets| {
+            [&old, &new].map(|index| buckets.find("b").unwrap().lacks_defaults(index))
+        };
+        for change in [
+            BucketChange::DefineIndexLackingDefaults(old.clone()),
+            BucketChange::DefineIndexLackingDefaults(new.clone()),
+            BucketChange::declaring(new.clone()),
+        ] {
+            buckets.change("b", &change, STAMP).unwrap();
+        }
+        let stale: Buckets = rmp_serde::from_slice(&wire::encode_own(&buckets)).unwrap();
+        assert_eq!(lacking(&stale), [false, true]);
+        let id = OperationId {
+            client: (1, 2),
+            sequence: 3,
+        };
+        for change in [
+            BucketChange::ConfirmDefaults(new.clone()),
+            BucketChange::DropIndex(new.name.clone()),
+            BucketChange::Empty(id),
+        ] {
+            let mut changed = stale.clone();
+            changed.change("b", &change, STAMP).unwrap();
+            changed.join(&stale).unwrap();
+            assert_eq!(lacking(&changed), [false, false], "{change:?}");
+        }
     }
 
     #[test]

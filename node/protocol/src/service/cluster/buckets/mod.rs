@@ -148,11 +148,16 @@ impl Buckets {
             BucketChange::DefineIndex(index) => {
                 record.create_index(index.clone(), index_count())?;
             }
+            BucketChange::DefineIndexLackingDefaults(index) => {
+                record.create_index_lacking_defaults(index, index_count())?;
+            }
+            BucketChange::ConfirmDefaults(index) => record.confirm_defaults(index),
             BucketChange::DropIndex(name) => record.drop_index(name),
             BucketChange::Empty(id) | BucketChange::EmptyAcceptingMissingOwners(id) => {
                 record.life.generation = next_generation(&record)?;
                 record.life.last_request = request_hash(*id);
                 record.stamp = stamp;
+                record.confirm_all_defaults();
             }
             BucketChange::Drop(id) | BucketChange::DropAcceptingMissingOwners(id) => {
                 record.life.is_dropped = true;
