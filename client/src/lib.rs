@@ -266,7 +266,8 @@ pub use bucket::{
 pub use bytes::Bytes;
 pub use call::Profile;
 pub use client::{
-    AdminRequest, BucketSize, BucketTtl, Client, ClientBuilder, NewBucket, NewIndex, Tls,
+    AdminRequest, BucketSize, BucketTtl, Client, ClientBuilder, IndexCreation, IndexSurvey,
+    NewBucket, NewIndex, Tls,
 };
 pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};

@@ -41,6 +41,15 @@ pub enum Notice {
     },
     /// The type of a document has a problem. A client reports each problem once.
     Document(DocumentProblem),
+    /// An index was created without the usual protection, so its finds may miss documents.
+    UncheckedIndex {
+        /// The bucket's name.
+        bucket: String,
+        /// The name of the index.
+        name: String,
+        /// The cause.
+        reason: &'static str,
+    },
 }
 
 /// A part of a type that does not work in a [document](crate::Documents::check).
@@ -108,6 +117,15 @@ impl fmt::Display for Notice {
                 f,
                 "this client stays in region {region}, because the seed {seed} answered first; \
                  that region may be far away: name the client's own with region= in the URL"
+            ),
+            Self::UncheckedIndex {
+                bucket,
+                name,
+                reason,
+            } => write!(
+                f,
+                "the index {name} of bucket {bucket} is created, but its finds may miss documents: \
+                 {reason}"
             ),
             Self::OtherRegion { home, serving } => write!(
                 f,

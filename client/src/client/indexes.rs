@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{AdminRequest, Client};
+use super::{AdminRequest, Client, IndexCreation};
 use crate::call::Route;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::OperationFuture;
@@ -23,6 +23,7 @@ pub struct NewIndex {
     members: Vec<(String, ValueOrder)>,
     is_within_partition_key: bool,
     timeout: Option<Duration>,
+    skips_misfits: bool,
 }
 
 impl Client {
@@ -33,8 +34,10 @@ impl Client {
     /// The nodes index the existing documents in the background. Until they have finished, a find
     /// waits, and fails with the code `index_building` when its timeout ends.
     ///
-    /// An index has only stored values. A document that was last saved before its struct had the
-    /// field may have no value there until its next edit.
+    /// Before a new index, the client reads up to 10,000 documents, if it has the right `read`. The
+    /// call fails with the code `misfit_values` if the index would [skip](NewIndex::skip_misfits)
+    /// values. If documents lack the field, typed finds that would miss them fail until
+    /// [`store_defaults`](crate::Documents::store_defaults) has run.
     pub fn create_index(&self, bucket: &str, field: &str) -> NewIndex {
         NewIndex {
             client: self.clone(),
@@ -45,10 +48,12 @@ impl Client {
             members: Vec::new(),
             is_within_partition_key: false,
             timeout: None,
+            skips_misfits: false,
         }
     }
 
-    /// Declares an index from its definition, as [`create_index`](Self::create_index) does.
+    /// Declares a copy of an existing index, as a restore does. Unlike
+    /// [`create_index`](Self::create_index), this does not look at the documents.
     pub fn define_index(&self, bucket: &str, index: IndexDefinition) -> AdminRequest<Confirmation> {
         self.change_bucket(bucket, BucketChange::declaring(index))
     }
@@ -98,7 +103,7 @@ impl Client {
 }
 
 impl NewIndex {
-    /// Compares the values as numbers, so that 9 comes before 10. Other values are not indexed.
+    /// Compares the values as numbers, so that 9 comes before 10.
     pub fn numbers(self) -> Self {
         self.order(IndexOrder::Numbers)
     }
@@ -108,7 +113,7 @@ impl NewIndex {
         self.ordered(ValueOrder::Decimals)
     }
 
-    /// Compares the values as [instants](ValueOrder::Times). Other values are not indexed.
+    /// Compares the values as [instants](ValueOrder::Times).
     pub fn times(self) -> Self {
         self.ordered(ValueOrder::Times)
     }
@@ -140,7 +145,14 @@ impl NewIndex {
         self
     }
 
-    /// Sets how long the request may take, all attempts together.
+    /// Creates the index although documents have values that do not fit its order, or that are
+    /// neither registers nor sets. No find returns a document by such a value.
+    pub fn skip_misfits(mut self) -> Self {
+        self.skips_misfits = true;
+        self
+    }
+
+    /// Sets how long each request may take, all attempts together.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -176,12 +188,14 @@ impl IntoFuture for NewIndex {
             if self.order.is_some() && !self.members.is_empty() {
                 return Err(Error::local(ErrorKind::BadRequest, ORDER_OF_COMPOUND));
             }
-            let index = self.definition().map_err(Error::of_field_path)?;
-            let request = self.client.define_index(&self.bucket, index);
-            self.timeout
-                .into_iter()
-                .fold(request, AdminRequest::timeout)
-                .await
+            let creation = IndexCreation {
+                client: &self.client,
+                bucket: &self.bucket,
+                index: self.definition().map_err(Error::of_field_path)?,
+                skips_misfits: self.skips_misfits,
+                timeout: self.timeout,
+            };
+            Ok(creation.run().await?.0)
         })
     }
 }

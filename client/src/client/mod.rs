@@ -5,6 +5,8 @@ mod admin;
 mod backup;
 mod buckets;
 mod builder;
+mod index_creation;
+mod index_survey;
 mod indexes;
 mod older_nodes;
 mod quorums;
@@ -30,6 +32,8 @@ use wire::{ForeignNode, Key, OperationId};
 pub use admin::AdminRequest;
 pub use buckets::{BucketSize, BucketTtl, NewBucket};
 pub use builder::{ClientBuilder, Tls};
+pub use index_creation::IndexCreation;
+pub use index_survey::IndexSurvey;
 pub use indexes::NewIndex;
 
 /// A client of a cluster. Clones are cheap and share all state; dropping the last one closes the

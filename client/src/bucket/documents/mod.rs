@@ -12,6 +12,7 @@ mod refusals;
 mod replace;
 mod rounds;
 mod save;
+mod store_defaults;
 mod warnings;
 mod write;
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 
 use super::super::mapping::{Selection, Settings, select};
+use super::super::store_defaults::check_find;
 use super::{Find, Search, cursors, refusal};
 use crate::admission::with_queue_wait;
 use crate::call::{CallOptions, Route};
@@ -90,6 +91,9 @@ impl<T: 'static> Find<T> {
             let is_as_sent =
                 selection.condition == request.condition && selection.leading == request.leading();
             let request = self.request_for(&selection)?;
+            if let Some(document) = self.document_type.filter(|_| basis.lacks_defaults) {
+                check_find(document.unstored, &index, &request)?;
+            }
             self.search = Some(Search {
                 index,
                 index_hash: basis.index,

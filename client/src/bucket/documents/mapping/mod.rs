@@ -25,6 +25,7 @@ mod size;
 mod spellings;
 #[cfg(test)]
 mod tests;
+mod unstored;
 mod verify;
 
 pub(super) use changes::Rules;
@@ -34,9 +35,12 @@ pub(super) use encode::{Fields, encode};
 pub(super) use mismatch::{Mismatch, dotted};
 pub(super) use reading::{Reader, Reading, decode, read, reader};
 pub(super) use replacement::replacement;
-pub(super) use search::{Criterion, DocumentType, SearchValue, Selection, Settings, select};
+pub(super) use search::{
+    Criterion, DocumentType, Naming, SearchValue, Selection, Settings, select,
+};
 pub use size::check_document_size;
 pub(super) use size::check_size;
+pub(super) use unstored::{Completion, Unstored};
 
 /// The names on the way to a field, outermost first.
 type Path = Vec<serde_bytes::ByteBuf>;

@@ -10,6 +10,7 @@ use serde_bytes::ByteBuf;
 use super::super::content::content;
 use super::super::encode::{Field, Fields, field_at};
 use super::super::reading::read;
+use super::super::unstored::Unstored;
 use super::class::{Class, KNOWN, NO_TIME, TIMES, has};
 use super::probe::Probe;
 use super::value::{SearchValue, unquoted};
@@ -22,6 +23,7 @@ pub(crate) struct DocumentType {
     probe: for<'a> fn(&'a [ByteBuf], usize, Option<&'a str>) -> Probe<'a>,
     /// Decodes a map, and encodes it again. Notes the names of its fields and their types.
     rewrite: fn(&MapState, &RefCell<Vec<&'static str>>) -> Option<Fields>,
+    pub(crate) unstored: Unstored,
 }
 
 /// The type of one part of an index.
@@ -49,6 +51,7 @@ impl DocumentType {
                 let (value, reading) = read::<T>(map).ok()?;
                 content(&value, Some(names)).ok().and(Some(reading.fields))
             },
+            unstored: Unstored::of::<T>(),
         }
     }
 

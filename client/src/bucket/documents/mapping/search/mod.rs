@@ -3,6 +3,7 @@
 
 mod class;
 mod field_type;
+mod naming;
 mod part;
 mod probe;
 mod value;
@@ -17,6 +18,7 @@ use value::unquoted;
 use wire::{Condition, IndexDefinition};
 
 pub(crate) use field_type::DocumentType;
+pub(crate) use naming::{Naming, naming};
 pub(crate) use value::SearchValue;
 
 /// The condition on one part of an index, as the program has given it.

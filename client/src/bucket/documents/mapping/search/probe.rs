@@ -4,6 +4,8 @@
 //! for, and fails. This one follows a given path, and can offer a value at its end.
 
 use std::any::type_name;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::mem::discriminant;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::de::value::BytesDeserializer;
@@ -40,6 +42,10 @@ pub(super) struct Probe<'a> {
     /// The name of the innermost type, which reads the stored value.
     pub(super) read_as: &'static str,
     pub(super) variants: Names,
+    /// The names of the last struct that was entered. Empty for a map.
+    pub(super) names: Names,
+    /// Identifies the field as which that struct has read its name.
+    pub(super) name_variant: u64,
     /// A struct on the path has no field of that name.
     pub(super) is_unknown: bool,
     /// Why no index can hold the field, or why the type does not read the offered value.
@@ -112,6 +118,7 @@ impl<'a> Probe<'a> {
             return self.composite();
         };
         self.depth += 1;
+        self.names = fields.unwrap_or_default();
         match fields {
             Some(fields) if !fields.iter().any(|field| field.as_bytes() == &name[..]) => {
                 self.is_unknown = true;
@@ -213,7 +220,11 @@ impl<'de> MapAccess<'de> for Probe<'de> {
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Probed<Option<K::Value>> {
         let name = &self.path[self.depth - 1];
-        seed.deserialize(BytesDeserializer::new(name)).map(Some)
+        let key = seed.deserialize(BytesDeserializer::<Mismatch>::new(name))?;
+        let mut hasher = DefaultHasher::new();
+        discriminant(&key).hash(&mut hasher);
+        self.name_variant = hasher.finish();
+        Ok(Some(key))
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Probed<V::Value> {

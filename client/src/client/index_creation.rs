@@ -1,0 +1,140 @@
+//! Creates an index after a [survey](super::index_survey) of the documents.
+//!
+//! Only a new index is surveyed. A program that repeats the creation at every start must not fail
+//! because of a value that another writer has stored since.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::index_survey::{IndexSurvey, Surveyor};
+use super::{AdminRequest, Client};
+use crate::error::{Error, ErrorKind};
+use crate::notice::Notice;
+use wire::{BucketChange, Confirmation, FailureCode, IndexDefinition, Kind};
+
+/// The creation of an index from its definition, as [`Client::create_index`] does it.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct IndexCreation<'a> {
+    /// The client.
+    pub client: &'a Client,
+    /// The bucket's name.
+    pub bucket: &'a str,
+    /// The index.
+    pub index: IndexDefinition,
+    /// See [`NewIndex::skip_misfits`](super::NewIndex::skip_misfits).
+    pub skips_misfits: bool,
+    /// The time for each request. `None` for the client's default.
+    pub timeout: Option<Duration>,
+}
+
+impl IndexCreation<'_> {
+    /// Creates the index, or confirms an equal one. The survey is empty if none was made.
+    ///
+    /// # Errors
+    /// If the documents cannot be read or do not fit the index, or the cluster refuses the index.
+    pub async fn run(self) -> Result<(Confirmation, IndexSurvey), Error> {
+        let mut unchecked = None;
+        let survey = match self.survey().await {
+            Ok(survey) => survey,
+            Err(error) if error.kind() == ErrorKind::Denied => {
+                unchecked = Some(NO_RIGHT);
+                IndexSurvey::default()
+            }
+            Err(_) if self.is_known_anywhere().await => IndexSurvey::default(),
+            Err(error) => return Err(error),
+        };
+        if survey.lacking.is_some() {
+            let change = BucketChange::DefineIndexLackingDefaults(self.index.clone());
+            match self.change(change).await {
+                Err(error)
+                    if error
+                        .code()
+                        .is_some_and(|code| BEFORE_FORMAT_9.contains(code)) =>
+                {
+                    unchecked = Some(OLD_FORMAT);
+                }
+                confirmed => return Ok((confirmed?, survey)),
+            }
+        }
+        let change = BucketChange::declaring(self.index.clone());
+        let confirmation = self.change(change).await?;
+        if let Some(reason) = unchecked.filter(|_| confirmation.is_new) {
+            self.client.core.listener.report(&Notice::UncheckedIndex {
+                bucket: self.bucket.to_owned(),
+                name: self.index.name.to_string(),
+                reason,
+            });
+        }
+        Ok((confirmation, survey))
+    }
+
+    /// Reads nothing if the declaration can only confirm an index, or be refused.
+    async fn survey(&self) -> Result<IndexSurvey, Error> {
+        let definitions = self.client.index_definitions(self.bucket);
+        let is_known = match self.timed(definitions).await {
+            // The bucket may be so new that only other nodes know it.
+            Err(error) if error.kind() == ErrorKind::UnknownBucket => false,
+            known => self.is_among(&known?),
+        };
+        let properties = match is_known {
+            true => None,
+            false => self.client.find_bucket(self.bucket).await?,
+        };
+        let Some(properties) = properties.filter(|bucket| bucket.kind == Kind::Map) else {
+            return Ok(IndexSurvey::default());
+        };
+        let surveyor = Surveyor {
+            bucket: self.client.in_any_region().bucket(self.bucket),
+            index: &self.index,
+            partitions: self.client.topology().partitions(),
+            r: properties.thorough_r(),
+            timeout: (self.timeout).unwrap_or_else(|| self.client.core.profile().default_timeout()),
+        };
+        let survey = surveyor.run().await?;
+        if !self.skips_misfits {
+            survey.check(&self.index)?;
+        }
+        Ok(survey)
+    }
+
+    /// The node that was asked first may have missed the creation of the index.
+    async fn is_known_anywhere(&self) -> bool {
+        let mut requests = Vec::new();
+        for node in self.client.topology().nodes() {
+            let request = self
+                .client
+                .index_definitions(self.bucket)
+                .on_node(node.node);
+            requests.push(request.timeout(PATIENCE).into_future());
+        }
+        let answers = join_all(requests).await;
+        answers.iter().flatten().any(|known| self.is_among(known))
+    }
+
+    fn is_among(&self, known: &[IndexDefinition]) -> bool {
+        known.iter().any(|known| known.name == self.index.name)
+    }
+
+    fn change(&self, change: BucketChange) -> AdminRequest<Confirmation> {
+        self.timed(self.client.change_bucket(self.bucket, change))
+    }
+
+    fn timed<T>(&self, request: AdminRequest<T>) -> AdminRequest<T> {
+        self.timeout
+            .into_iter()
+            .fold(request, AdminRequest::timeout)
+    }
+}
+
+/// The refusals of a node of 0.6.0, and of a later node before `starling upgrade finish`.
+const BEFORE_FORMAT_9: [FailureCode; 2] = [
+    FailureCode::UNKNOWN_REQUEST,
+    FailureCode::UPGRADE_NOT_FINISHED,
+];
+/// How long a node that is down can delay the refusal of an index.
+const PATIENCE: Duration = Duration::from_secs(2);
+const NO_RIGHT: &str = "this client lacks the right `read`, so it has not checked the values";
+const OLD_FORMAT: &str = "documents lack the field, which the cluster can record only after \
+    `starling upgrade finish`";
