@@ -13,6 +13,7 @@ pub mod clock;
 pub mod column;
 pub mod fan_out;
 pub mod generation;
+pub mod index_path;
 pub mod members;
 pub mod record;
 pub mod report;

@@ -110,9 +110,11 @@ type Hit = Result<Found<starling::State>, Problem>;
 pub(super) async fn find(
     State(gateway): Shared,
     Path(path): Path<BucketPath>,
-    Query(options): Query<FindOptions>,
+    Query(mut options): Query<FindOptions>,
     account: Option<Extension<Account>>,
 ) -> Result<Json<FindPage>, Problem> {
+    let name = super::indexes::resolve(&gateway.client, &path.bucket, &options.field);
+    options.field = name.await?.to_string();
     let bucket = client_of(&gateway).bucket(path.bucket);
     let mut page = FindPage::default();
     if let Some(limit) = options.count {

@@ -11,7 +11,8 @@ use super::schema::Valid;
 use crate::problem::Problem;
 use crate::state::Shared;
 use starling::wire::FieldPath;
-use starling::{IndexDefinition, IndexMember, IndexedValue, ValueOrder};
+use starling::{Client, IndexCreation, IndexDefinition, IndexMember, IndexedValue, ValueOrder};
+use views::index_path;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -48,6 +49,8 @@ pub(super) struct NewIndex {
     /// Whether to order the documents of each partition key separately. Such an index serves only
     /// finds with `within`.
     within_partition_key: Option<bool>,
+    /// Whether to create the index although it skips stored values.
+    skip_misfits: Option<bool>,
 }
 
 /// A member of a new compound index. The default order is `text`.
@@ -107,7 +110,8 @@ pub(super) async fn list_indexes(
 
 /// Creates an index in a bucket of maps, or confirms an equal one.
 ///
-/// The nodes index the existing documents in the background.
+/// A new index is refused with the code `misfit_values` if it would skip values among up to 10,000
+/// documents that are read first. The nodes index the existing documents in the background.
 #[utoipa::path(
     put,
     path = "/v1/buckets/{bucket}/indexes/{field}",
@@ -121,9 +125,23 @@ pub(super) async fn create_index(
     wanted: Option<Valid<NewIndex>>,
 ) -> Result<Json<Index>, Problem> {
     let wanted = wanted.map(|Valid(wanted)| wanted).unwrap_or_default();
-    let index = wanted.named(&path.field)?;
+    let (client, bucket) = (&gateway.client, &path.bucket);
+    let skips_misfits = wanted.skip_misfits == Some(true);
+    let name = resolve(client, bucket, &path.field).await?;
+    let field = match &wanted.field {
+        Some(field) => resolve(client, bucket, field).await?,
+        None => name.clone(),
+    };
+    let index = wanted.into_definition(name, field)?;
     let response = Index::of(&index);
-    gateway.client.define_index(&path.bucket, index).await?;
+    let creation = IndexCreation {
+        client,
+        bucket,
+        index,
+        skips_misfits,
+        timeout: None,
+    };
+    creation.run().await?;
     Ok(Json(response))
 }
 
@@ -140,12 +158,30 @@ pub(super) async fn drop_index(
     State(gateway): Shared,
     Path(path): Path<IndexPath>,
 ) -> Result<StatusCode, Problem> {
-    gateway.client.drop_index(&path.bucket, &path.field).await?;
+    let name = resolve(&gateway.client, &path.bucket, &path.field).await?;
+    gateway
+        .client
+        .drop_index(&path.bucket, &name.to_string())
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Parses the field or the name of an index.
+pub(super) async fn resolve(
+    client: &Client,
+    bucket: &str,
+    text: &str,
+) -> Result<FieldPath, Problem> {
+    let path: index_path::IndexPath = text.parse().map_err(Problem::bad_request)?;
+    Ok(path.resolve(client, bucket).await?)
+}
+
 impl NewIndex {
-    fn named(self, name: &str) -> Result<IndexDefinition, Problem> {
+    fn into_definition(
+        self,
+        name: FieldPath,
+        field: FieldPath,
+    ) -> Result<IndexDefinition, Problem> {
         let parse = |path: &str| path.parse::<FieldPath>().map_err(Problem::bad_request);
         let member = |NewMember { path, order }| {
             let order = order.unwrap_or_default().into();
@@ -162,8 +198,7 @@ impl NewIndex {
                 ));
             }
         };
-        let field = parse(self.field.as_deref().unwrap_or(name))?;
-        let mut index = IndexDefinition::new(Some(parse(name)?), field, value);
+        let mut index = IndexDefinition::new(Some(name), field, value);
         index.is_within_partition_key = self.within_partition_key == Some(true);
         Ok(index)
     }

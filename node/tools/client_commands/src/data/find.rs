@@ -10,8 +10,9 @@ use super::scan::{entry_json, key_text, labelled_lines, print_cursor};
 use crate::exit::Exit;
 use crate::record_options::{RecordOptions, plain_record};
 use crate::terminal::Content;
-use starling::wire::{Condition, FieldPath, MAX_CANDIDATES};
+use starling::wire::{Condition, MAX_CANDIDATES};
 use starling::{ErrorKind, Find, Found, MapState, State};
+use views::index_path::IndexPath;
 use views::members::Members;
 
 /// The options of `find`.
@@ -20,7 +21,7 @@ pub struct FindOptions {
     /// The bucket, of kind map.
     bucket: String,
     /// The name of the index, which by default is the path of its field, such as address.city.
-    field: FieldPath,
+    field: IndexPath,
     /// The value of the register, an element of the set, or the next member after --members.
     #[arg(allow_negative_numbers = true, conflicts_with_all = ["prefix", "from", "to"])]
     value: Option<String>,
@@ -65,7 +66,8 @@ pub struct FindOptions {
 impl FindOptions {
     pub(super) async fn run(self, env: &CommandEnv) -> anyhow::Result<Exit> {
         let output = env.output;
-        let mut find = self.find(env);
+        let name = self.field.resolve(&env.client, &self.bucket).await?;
+        let mut find = self.find(env, &name.to_string());
         if let Some(limit) = self.count {
             let count = find.count(limit).await?;
             if output.is_json() {
@@ -117,11 +119,11 @@ impl FindOptions {
         Ok(exit)
     }
 
-    fn find(&self, env: &CommandEnv) -> Find<Found<State>> {
-        let (bucket, field) = (env.bucket(&self.bucket), self.field.to_string());
+    fn find(&self, env: &CommandEnv, name: &str) -> Find<Found<State>> {
+        let bucket = env.bucket(&self.bucket);
         let find = match &self.within {
-            Some(partition_key) => bucket.find_within(partition_key, &field),
-            None => bucket.find(&field),
+            Some(partition_key) => bucket.find_within(partition_key, name),
+            None => bucket.find(name),
         };
         let find = self
             .members

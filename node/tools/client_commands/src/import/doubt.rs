@@ -27,6 +27,8 @@ pub(super) enum Doubt {
     Notation,
     /// A field of documents has strings and other values, which an export cannot tell apart.
     MixedTypes,
+    /// An index of the bucket would skip values. They are stored, but the index omits them.
+    SkippedValues,
 }
 
 /// A doubt about one file.
@@ -61,6 +63,7 @@ impl Doubt {
             Self::OneRecord => "import the one record",
             Self::Notation => "take the cells as they are written",
             Self::MixedTypes => "import them without their types",
+            Self::SkippedValues => "store values that no find returns",
         };
         let value = self.to_possible_value();
         let name = value.as_ref().map_or("", |value| value.get_name());

@@ -13,7 +13,7 @@
 //! | `record`, `names`, `number`, `conversion` | a record, and finding and parsing its fields |
 //! | `plan`, `document` | from a record to a write |
 //! | `precheck`, `remarks`, `doubt` | the check before the first write |
-//! | `dialect`, `duplicates`, `notation`, `spellings`, `total` | what that check looks for |
+//! | `dialect`, `duplicates`, `indexes`, `notation`, `spellings`, `total` | what that check looks for |
 //! | `run`, `write` | the loop, and one write |
 //! | `windows`, `loading`, `load` | which values form loads, the loop for them, and one load |
 //! | `progress`, `finished`, `generation` | what is imported, and whether the bucket still has it |
@@ -30,6 +30,7 @@ mod finished;
 pub mod fuzz;
 mod generation;
 mod header;
+mod indexes;
 mod json;
 mod load;
 mod loading;

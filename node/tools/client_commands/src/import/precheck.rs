@@ -10,6 +10,7 @@ use super::doubt::{self, Doubt, Objection};
 use super::duplicates::Repeats;
 use super::envelope;
 use super::header::RequiredFields;
+use super::indexes::MisfitFinder;
 use super::names::quote;
 use super::plan::ImportPlan;
 use super::remarks::{RemarkFinder, Remarks};
@@ -18,7 +19,7 @@ use super::spellings::SpellingFinder;
 use super::windows::{WindowFinder, Windows};
 use crate::export::{COLUMNS, ExportRecord};
 use crate::format::Format;
-use starling::Kind;
+use starling::{IndexDefinition, Kind};
 use views::text::quantity;
 
 /// What the check of a file has found.
@@ -34,10 +35,14 @@ pub(super) struct Checked {
 /// # Errors
 /// If the file cannot be read to its end, if none of its records can be imported, or if the import
 /// would lose or misread data in a way that the options do not accept.
-pub(super) fn check(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<Checked> {
+pub(super) fn check(
+    source: &SourceFile,
+    plan: &ImportPlan,
+    indexes: &[IndexDefinition],
+) -> anyhow::Result<Checked> {
     let may_be_envelope = source.format == Format::Jsonl && source.options.records_in.is_none();
     let advice = || may_be_envelope.then(|| envelope::advice(source.text().ok()?))?;
-    let read = read_all(source, plan);
+    let read = read_all(source, plan, indexes);
     let (checked, mut objections) = read.map_err(|error| match advice() {
         Some(advice) => anyhow!("{error:#}. Or, {advice}"),
         None => error,
@@ -54,7 +59,11 @@ pub(super) fn check(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<Ch
     Ok(checked)
 }
 
-fn read_all(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<(Checked, Vec<Objection>)> {
+fn read_all(
+    source: &SourceFile,
+    plan: &ImportPlan,
+    indexes: &[IndexDefinition],
+) -> anyhow::Result<(Checked, Vec<Objection>)> {
     let file = source.file.display();
     let mut records = source.records(&plan.required_fields())?;
     let is_export = plan.is_export() || records.is_exported_table();
@@ -62,6 +71,7 @@ fn read_all(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<(Checked, 
     let mut has_valid = false;
     let mut first_error = None;
     let mut spellings = SpellingFinder::default();
+    let mut misfits = MisfitFinder::new(indexes);
     let mut remarks = RemarkFinder::new();
     let mut windows = WindowFinder::default();
     let mut unseen: Vec<&str> = plan
@@ -95,6 +105,7 @@ fn read_all(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<(Checked, 
                 if !is_export {
                     spellings.handle_key(line, &write.key);
                 }
+                misfits.handle_write(line, &write);
                 remarks.handle_write(number, &record, &write, plan)?;
             }
             Err(why) => {
@@ -114,6 +125,7 @@ fn read_all(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<(Checked, 
     let (remarks, of_records) = remarks.finish(plan)?;
     let mut objections = records.objections();
     objections.extend(of_records);
+    objections.extend(misfits.objections());
     objections.extend(spellings.objection(source, plan)?);
     if let Some((line, why)) = first_error.filter(|_| !has_valid) {
         // An objection names the option with which the records may be valid.

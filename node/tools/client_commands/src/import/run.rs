@@ -115,6 +115,7 @@ impl Import {
     /// be lost or misread, or if the bucket has lost the records of an earlier run.
     pub async fn prepare(self, client: &Client) -> anyhow::Result<PreparedImport> {
         let map = client.topology();
+        let indexes = super::indexes::of_bucket(client, &self.plan).await?;
         let prepare = move || {
             let digest = self.source.digest()?;
             let as_read = digest ^ u128::from(self.source.options_digest());
@@ -131,7 +132,7 @@ impl Import {
             Ok(PreparedImport {
                 progress,
                 records: self.source.records(&self.plan.required_fields())?,
-                checked: precheck::check(&self.source, &self.plan)?,
+                checked: precheck::check(&self.source, &self.plan, &indexes)?,
                 import: self,
                 finished,
             })

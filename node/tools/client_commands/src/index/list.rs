@@ -1,4 +1,4 @@
-//! `index list`: the declared indexes, and how far each owner has built them.
+//! `index list`: the declared indexes, and how far each owner has built them, and what they omit.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
 
+use super::omissions::Omissions;
 use crate::output::{Output, TableCell};
 use ring::NodeId;
 use starling::{Client, Error, ErrorKind, IndexDefinition, Kind};
@@ -33,6 +34,8 @@ struct IndexRow {
     builds: BTreeMap<String, u8>,
     /// The owners whose progress is unknown.
     unconfirmed: Vec<String>,
+    #[serde(flatten)]
+    omissions: Omissions,
 }
 
 pub(super) async fn run(
@@ -51,14 +54,16 @@ pub(super) async fn run(
             Err(error) => output.note(format_args!("note: the builds are unknown: {error}")),
         }
     }
-    let row = |declared| IndexRow::of(declared, cluster.as_ref());
+    let row = |declared| IndexRow::of(declared, client, cluster.as_ref());
     let rows = Vec::from_iter(declared.into_iter().map(row));
     if output.is_json() {
         output.json(&json!({ "v": 1, "indexes": rows }))?;
     } else if rows.is_empty() {
         output.note("there are no indexes to show; create one: starling index create BUCKET FIELD");
     } else {
-        let headings = ["BUCKET", "NAME", "FIELD", "ORDER", "STATE", "PROGRESS"];
+        let headings = [
+            "BUCKET", "NAME", "FIELD", "ORDER", "STATE", "PROGRESS", "OMITS",
+        ];
         output.table(&headings, rows.into_iter().map(IndexRow::cells).collect())?;
     }
     Ok(())
@@ -99,7 +104,7 @@ async fn declarations(client: &Client, bucket: &str) -> Result<Vec<Declaration>,
 }
 
 impl IndexRow {
-    fn of(declared: Declaration, cluster: Option<&ClusterReport>) -> Self {
+    fn of(declared: Declaration, client: &Client, cluster: Option<&ClusterReport>) -> Self {
         let mut row = Self {
             bucket: declared.bucket,
             name: declared.index.name.to_string(),
@@ -108,10 +113,12 @@ impl IndexRow {
             state: "unknown",
             builds: BTreeMap::new(),
             unconfirmed: Vec::new(),
+            omissions: Omissions::default(),
         };
         let Some(cluster) = cluster else {
             return row;
         };
+        row.omissions = Omissions::of(&client.topology(), cluster, &row.bucket, &row.name);
         let members = cluster.members().iter();
         for owner in members.filter(|member| cluster.owns_data(NodeId(member.node))) {
             let reported = index_builds_of(cluster, owner.node);
@@ -149,6 +156,7 @@ impl IndexRow {
             self.order,
             self.state.to_owned(),
             progress,
+            self.omissions.describe(),
         ];
         cells.map(TableCell::from).into()
     }

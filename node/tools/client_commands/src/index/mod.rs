@@ -1,29 +1,36 @@
 //! `starling index`: creates, lists and drops secondary indexes.
 
 mod list;
+mod omissions;
 
 use clap::{Args, Subcommand};
 
 use super::confirmation::report_change;
 use super::exit::Exit;
 use super::output::Output;
-use starling::wire::FieldPath;
-use starling::{Client, IndexDefinition, IndexMember, IndexedValue, ValueOrder};
+use starling::{Client, IndexCreation, IndexDefinition, IndexMember, IndexedValue, ValueOrder};
+use views::index_path::IndexPath;
 
 /// Create, list and drop the indexes that `find` uses.
 #[derive(Debug, Clone, Subcommand)]
 pub enum IndexCommand {
     /// Index a register or a set in a bucket of maps. Does nothing if the index exists.
     ///
+    /// A new index is refused if it would skip values among up to 10,000 maps that are read first.
     /// The nodes index the existing maps in the background, and `index list` shows their progress.
     Create {
         /// The bucket, of kind map.
         bucket: String,
-        /// The path of the field, NAME.NAME.., in which `\.` is a dot and `\xNN` any byte.
-        field: FieldPath,
+        /// The path of the field, NAME.NAME.., or its heading in an imported table. `\.` is a dot,
+        /// and `\xNN` any byte.
+        field: IndexPath,
         /// The name by which `find` chooses the index; the path of the field if omitted.
         #[arg(long)]
-        name: Option<FieldPath>,
+        name: Option<IndexPath>,
+        /// Create the index although values do not fit its order, or are neither registers nor
+        /// sets. No find returns them.
+        #[arg(long)]
+        skip_misfits: bool,
         /// Order the maps of each partition key separately, for ranges and prefixes in `find
         /// --within`. The index refuses other finds.
         #[arg(long)]
@@ -32,7 +39,7 @@ pub enum IndexCommand {
         #[command(flatten)]
         value: ValueOptions,
     },
-    /// List indexes, and the progress of their builds.
+    /// List indexes, the progress of their builds, and what they omit.
     ///
     /// An index is `ready` when every owner has built it, and `building` while an owner reports a
     /// build. Otherwise its state is `unknown`: an owner has not answered or has not heard of the
@@ -47,7 +54,7 @@ pub enum IndexCommand {
         /// The bucket.
         bucket: String,
         /// The name of the index, which by default is the path of its field.
-        field: FieldPath,
+        field: IndexPath,
     },
 }
 
@@ -55,7 +62,7 @@ pub enum IndexCommand {
 #[derive(Debug, Clone, Args)]
 #[group(multiple = false)]
 pub struct ValueOptions {
-    /// Compare the values as numbers, so that 9 comes before 10. Other values are not indexed.
+    /// Compare the values as numbers, so that 9 comes before 10.
     #[arg(long)]
     numbers: bool,
     /// Like --numbers, also for numbers in JSON strings, such as "19.90".
@@ -107,14 +114,28 @@ impl IndexCommand {
                 field,
                 name,
                 within_partition_key,
+                skip_misfits,
                 value,
             } => {
+                let field = field.resolve(client, &bucket).await?;
+                let name = match name {
+                    Some(name) => Some(name.resolve(client, &bucket).await?),
+                    None => None,
+                };
                 let mut index = IndexDefinition::new(name, field, value.into());
                 index.is_within_partition_key = within_partition_key;
                 let what = format!("in bucket {bucket}, {index}");
-                let done = client.define_index(&bucket, index).await?;
+                let creation = IndexCreation {
+                    client,
+                    bucket: &bucket,
+                    index,
+                    skips_misfits: skip_misfits,
+                    timeout: None,
+                };
+                let (done, survey) = creation.run().await?;
                 report_change(client, &done, &what, output)?;
                 if done.is_new {
+                    omissions::notes(&survey).for_each(|note| output.note(note));
                     output.note(format_args!(
                         "the nodes build it in the background: see `starling index list {bucket}`"
                     ));
@@ -123,6 +144,7 @@ impl IndexCommand {
             }
             Self::List { bucket } => list::run(client, bucket, output).await,
             Self::Drop { bucket, field } => {
+                let field = field.resolve(client, &bucket).await?;
                 let done = client.drop_index(&bucket, &field.to_string()).await?;
                 let what = if done.is_new {
                     format!("the index {field} of bucket {bucket} is dropped")

@@ -45,7 +45,7 @@ pub fn check(input: &[u8]) {
     source.options.records_in = has(4).then(|| "data".to_owned());
     source.options.dialect = has(5).then_some(Dialect::Postgres);
     source.options.accepted = Doubt::value_variants().to_vec();
-    if precheck::check(&source, &plan).is_err() {
+    if precheck::check(&source, &plan, &[]).is_err() {
         return;
     }
     let records = source.records(&plan.required_fields());
