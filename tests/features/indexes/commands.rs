@@ -21,7 +21,7 @@ async fn commands_create_search_list_and_drop_indexes() -> anyhow::Result<()> {
         ("index list", 0, "home.city"),
         ("index list nowhere", 1, "nowhere"),
         ("index create users age", 1, "has an index of numbers"),
-        ("index create users a..b", 64, "not a valid field path"),
+        ("index create users ''", 64, "not a valid field path"),
         ("find users name Ada", 1, "index"),
         ("find users age --prefix 3", 1, ""),
         ("find users age --from 9 --to 2", 1, "swap the bounds"),

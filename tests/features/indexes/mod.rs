@@ -3,6 +3,7 @@
 mod commands;
 mod exactness;
 mod odd_types;
+mod omissions;
 mod screens;
 mod types;
 mod within;

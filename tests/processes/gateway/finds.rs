@@ -130,6 +130,14 @@ async fn a_compound_index_finds_and_counts_by_members() -> anyhow::Result<()> {
         "{page}"
     );
     ensure!(!page.contains("key=ada"), "{page}");
+
+    put(&api, "ada", "Net wt. kg", "heavy").await?;
+    let weight = "Net%20wt.%20kg";
+    api.send(&format!("PUT b/indexes/{weight}"), &[], NUMBERS, 400)
+        .await?;
+    let body = r#"{"order": "numbers", "skip_misfits": true}"#;
+    ensure!(create_index(&api, weight, body).await?["field"] == r"Net wt\. kg");
+    ensure!(api.get(&format!("b/find?field={weight}&count=9")).await?["count"] == 0);
     cluster.finish()
 }
 
