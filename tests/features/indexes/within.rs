@@ -291,7 +291,7 @@ async fn check_tools(cluster: &Cluster) -> anyhow::Result<()> {
         (
             "find messages top --within general --descending --limit 1",
             0,
-            "general/b",
+            "general\tb",
         ),
         ("find messages top", 1, "names no partition key"),
         (
