@@ -107,7 +107,10 @@ async fn a_compound_index_finds_and_counts_by_members() -> anyhow::Result<()> {
         .await?;
 
     let body = json!({ "field": "queue", "members": members, "within_partition_key": true });
-    ensure!(create_index(&api, "own", &body.to_string()).await?["within_partition_key"] == true);
+    let created = api.send("PUT b/indexes/own", &[], body, 200).await?;
+    ensure!(created.json["within_partition_key"] == true);
+    let find = async || api.get("b/find?field=own&within=bob").await.ok();
+    until("the index is built", find).await?;
     ensure!(api.get("b/indexes").await?["indexes"][1]["within_partition_key"] == true);
     for query in [
         "field=inbox&within=bob&members=[%22a%22]&value=2027-01-05",
