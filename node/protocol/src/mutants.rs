@@ -317,6 +317,8 @@ pub enum Mutant {
     OnlyWinnersIndexed,
     /// The elements of a set that have the same term share one index entry.
     EntryWithoutRow,
+    /// A find within a partition key reads on into the entries of the next partition keys.
+    FindLeavesPartitionKey,
     /// Writes change no index entries until the build is complete.
     BuildIgnoresWrites,
     /// A vnode counts for finds before its index is built.

@@ -108,6 +108,7 @@ searches! {
     Client(FindMatchesLeastElement) finds 8 [Finds],
     Client(FindExcludesTermOfBound) finds 18 [Finds],
     Node(OnlyWinnersIndexed) finds 273 [Finds Isolation],
+    Node(FindLeavesPartitionKey) finds 8 [Finds],
     Node(EntryWithoutRow) finds 8 [Finds],
     Node(EntriesChangeEarly) finds 8 [Finds],
     Node(UnbuiltIndexCounts) finds 431 [Finds],

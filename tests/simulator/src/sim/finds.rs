@@ -203,6 +203,7 @@ impl Simulation {
             operation,
             milliseconds(PATIENCE),
         );
+        write.items[0].sort.clone_from(&key.sort);
         write.items[0].edits = vec![edit];
         write.durability = Some(Durability::Synced);
         let node = self.owner_of_document(&key);

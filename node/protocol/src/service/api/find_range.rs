@@ -8,6 +8,7 @@ use super::client_api::ClusterView;
 use super::failure;
 use crate::base::field_index::IndexId;
 use crate::base::keys::KeyPrefix;
+use crate::mutants::mutant;
 use crate::service::cluster::BucketRecord;
 use ring::PartitionId;
 use wire::{Failure, FindRequest, IndexDefinition, IndexOrder, Key};
@@ -56,7 +57,8 @@ impl FindRange {
             let first = KeyPrefix::new(bucket.n.into(), token, bucket.storage_id(), key, b"");
             let (from, to) = first.partition_range();
             let [from, to] = [from, to].map(|row| [&term[..], &row].concat());
-            positions = positions.start.max(from)..positions.end.min(to);
+            positions.start = positions.start.max(from);
+            positions.end = earlier_end(positions.end, to);
         }
         Ok(Self {
             prefix: declared.entry_prefix(key),
@@ -65,4 +67,9 @@ impl FindRange {
             hash: xxh3_64_with_seed(key, index.hash),
         })
     }
+}
+
+fn earlier_end(of_find: Vec<u8>, of_partition_key: Vec<u8>) -> Vec<u8> {
+    mutant!(FindLeavesPartitionKey => return of_find);
+    of_find.min(of_partition_key)
 }
