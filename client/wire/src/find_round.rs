@@ -106,8 +106,8 @@ impl FindRound {
             })
     }
 
-    /// Returns how many more healthy owners must answer a find within a partition key. `r` counts until a
-    /// reply names the find's r.
+    /// Returns how many more healthy owners must answer a find within a partition key. `r` counts
+    /// until a reply names the find's r.
     #[must_use]
     pub fn missing_owners(&self, r: usize) -> usize {
         let missing_beside = |FindResponse { basis, .. }: &FindResponse| {
