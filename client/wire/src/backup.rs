@@ -149,7 +149,7 @@ pub struct LoadRequest {
     pub others: Vec<(Key, Vec<Edit>)>,
     /// The time to live of each key in `others`, in milliseconds, provided that `first` also has a
     /// time to live. If empty, all keys use that of `first`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub ttls_ms: Vec<u64>,
     /// Whether each key is subject to the limits on siblings and to the quota of requests, like a
     /// write of its own. A restore is not. Nodes know this field from format 9 on.
