@@ -62,7 +62,7 @@ impl Owners {
             },
             age_ms: 0,
             ttl_ms: None,
-            w: None,
+            w: Some(1),
             durability: None,
             return_value: false,
             timeout_ms: 5_000,
