@@ -183,8 +183,7 @@ pub(super) fn keys_of_scan(location: &KeyLocation<'_>, scan: &ScanRequest) -> Se
         (false, _) => ROWS_PER_PAGE,
     };
     let range = rest_of_page(from, to, next, page.reverse, rows);
-    let is_row_per_key = is_one_row(scan.kind) && !location.bucket.has_key_expiry();
-    match knows_page_limits(location) && !is_row_per_key {
+    match knows_page_limits(location) {
         true => Selection::Page(range, PageLimit::Keys(page.limit)),
         false => Selection::Range(range),
     }
