@@ -106,14 +106,19 @@ impl Simulation {
         result: &mut Option<OperationResult>,
     ) {
         let read = match &*response {
-            Response::Failed(_) => return,
+            Response::Failed(_) => {
+                // The rows behind a refused page may be cut off, or be those of other keys.
+                if matches!(result, Some(OperationResult::Read(Ok(_)))) {
+                    *result = Some(REFUSED);
+                }
+                return;
+            }
             Response::InSession(session) => sought.find_in(session.done.clone().into()),
             page => sought.find_in(page.clone()),
         };
         let Some((read, Some(OperationResult::Read(Ok(done))))) = read.zip(Some(&mut *result))
         else {
-            let refused = OperationResult::Read(Err(OperationError::Refused(Refusal::TooLarge)));
-            *result = result.take().map(|_| refused);
+            *result = Some(REFUSED);
             *response = Response::Failed(left_to_a_get());
             return;
         };
@@ -245,3 +250,6 @@ fn left_to_a_get() -> Failure {
         key: None,
     }
 }
+
+const REFUSED: OperationResult =
+    OperationResult::Read(Err(OperationError::Refused(Refusal::TooLarge)));
