@@ -258,7 +258,7 @@ fn hidden_rows_of_a_field_do_not_hide_the_fields_behind_it() {
 fn a_page_reads_one_row_more_than_a_field_may_have() {
     for (limit, rows) in [(1, 4_097), (4_096, 4_097), (10_000, 10_001)] {
         let (operation, _) = operation_of(Part::Page(page(limit, false)));
-        let Selection::Range(range) = operation.selection else {
+        let Selection::Page(range, _) = operation.selection else {
             panic!("{:?}", operation.selection)
         };
         assert_eq!(range.limit, Some(rows));
