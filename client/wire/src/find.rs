@@ -144,6 +144,9 @@ pub struct CandidatePage {
     pub is_building: bool,
     /// Whether a partition is left out because its vnode does not count for reads.
     pub is_catching_up: bool,
+    /// Whether the index has skipped a value in one of the partitions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_skipped: bool,
     /// Whether the page belongs to a descending find.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_descending: bool,
@@ -185,6 +188,7 @@ impl CandidatePage {
     pub fn unite(&mut self, other: Self) {
         self.partitions.extend(other.partitions.iter());
         self.is_building |= other.is_building;
+        self.has_skipped |= other.has_skipped;
         self.is_catching_up |= other.is_catching_up;
         self.is_descending |= other.is_descending;
         let is_descending = self.is_descending;

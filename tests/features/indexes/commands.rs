@@ -30,6 +30,12 @@ async fn commands_create_search_list_and_drop_indexes() -> anyhow::Result<()> {
         ("find users home.city --from 10 --as-text", 0, "Parma"),
         ("find users age 36 --from 3", 64, "--from"),
         ("find users age --cursor nonsense", 1, "cursor"),
+        ("index create users visits --numbers", 0, ""),
+        ("map update users ada 'incr visits 3'", 0, ""),
+        ("find users visits 3", 1, "is a counter"),
+        ("map update users bob 'register set visits 1'", 0, ""),
+        ("find users visits 3", 0, ""),
+        ("index drop users visits", 0, "is dropped"),
         ("index drop users age", 0, "is dropped"),
         ("index drop users age", 0, "has no index"),
     ];

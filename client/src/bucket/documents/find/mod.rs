@@ -2,6 +2,7 @@
 
 mod confirm;
 mod cursors;
+mod kinds;
 mod steps;
 
 use std::collections::{BTreeSet, VecDeque};

@@ -10,6 +10,7 @@ use serde_bytes::ByteBuf;
 
 use super::super::mapping::{Selection, Settings, select};
 use super::super::store_defaults::check_find;
+use super::kinds::check_kind;
 use super::{Find, Search, cursors, refusal};
 use crate::admission::with_queue_wait;
 use crate::call::{CallOptions, Route};
@@ -88,6 +89,9 @@ impl<T: 'static> Find<T> {
             if let Some(leading) = &selection.needs_short_years {
                 check_years(&self.target, &request, leading, &index, timeout).await?;
             }
+            if self.document_type.is_none() && page.has_skipped && page.candidates.is_empty() {
+                check_kind(&self.target, &request, &index, timeout).await?;
+            }
             let is_as_sent =
                 selection.condition == request.condition && selection.leading == request.leading();
             let request = self.request_for(&selection)?;
@@ -162,7 +166,7 @@ impl<T: 'static> Find<T> {
     }
 }
 
-async fn ask(
+pub(super) async fn ask(
     target: &KeyTarget,
     request: &FindRequest,
     timeout: Duration,

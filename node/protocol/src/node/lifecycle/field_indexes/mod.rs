@@ -189,6 +189,8 @@ impl Vnodes {
                 mutant!(UnbuiltIndexCounts => page.partitions.extend([id.partition.0]));
                 page.is_building = true;
             } else {
+                let build = self.field_indexes.builds.get(&(id, search.index));
+                page.has_skipped |= build.is_some_and(|build| build.skipped.count > 0);
                 page.partitions.extend([id.partition.0]);
             }
         }
