@@ -74,7 +74,10 @@ const NOTHING: Promise = promise(&[], &[]);
 
 /// Checks a struct for each type, whose only field has the type and the attributes.
 macro_rules! check {
-    ($client:expr, $random:ident; $($(#[$serde:meta])* $type:ty, $promise:expr, $draw:expr;)*) => {$({
+    (
+        $client:expr, $random:ident;
+        $($(#[$serde:meta])* $type:ty, $promise:expr, $draw:expr;)*
+    ) => {$({
         #[derive(Serialize, Deserialize)]
         struct Struct {
             $(#[$serde])*
@@ -147,12 +150,10 @@ async fn check_odd_types(client: &Client, random: &mut Rng) -> anyhow::Result<()
         Uuid, SORTED, id(random);
         #[serde(serialize_with = "write_nanoseconds")]
         DateTime<Utc>, UNIQUE_TIME, instant(random);
-        #[serde(with = "chrono::serde::ts_nanoseconds")]
-        DateTime<Utc>, NOTHING, instant(random);
+        #[serde(with = "chrono::serde::ts_seconds")]
+        DateTime<Utc>, NOTHING, DateTime::UNIX_EPOCH + TimeDelta::seconds(random.i64(8..12));
         #[serde(with = "cents")]
         f64, NOTHING, random.u8(..4).into();
-        #[serde(default, skip_serializing_if = "String::is_empty")]
-        String, Promise { tried: &[Text], ..NOTHING }, text(random);
         Whole<String>, Promise { tried: &[Text], ..EQUALITY }, Whole(text(random));
         NaiveDate, UNIQUE_TIME, [instant(random).date_naive(), NaiveDate::MAX][random.usize(..2)];
         time::Time, EQUALITY, time::Time::MIDNIGHT + time::Duration::hours(random.i64(8..12));
@@ -160,7 +161,7 @@ async fn check_odd_types(client: &Client, random: &mut Rng) -> anyhow::Result<()
         Time, EQUALITY, Time(random.u8(9..11), [1, 9, 10][random.usize(..3)]);
         Zoned, NOTHING, Zoned(with_offset(random));
         Transparent<DateTime<FixedOffset>>, TIME, Transparent(with_offset(random));
-        Whole<Timestamp>, EQUALITY, Whole(Timestamp { seconds: random.i64(8..12), nanos: random.u32(..2) });
+        Whole<Timestamp>, EQUALITY, Whole(Timestamp { seconds: random.i64(8..12), nanos: 1 });
         Priority, promise(&[Text, Numbers], &[]), random.u8(1..3).into();
         Reverse<u8>, EQUALITY, Reverse(random.u8(..4));
         Price, NOTHING, Price::Fixed(money(random));

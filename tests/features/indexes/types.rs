@@ -37,6 +37,8 @@ struct Ticket {
     extra: Whole<Value>,
     #[serde(with = "time::serde::rfc3339::option")]
     closed: Option<OffsetDateTime>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    note: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -120,10 +122,12 @@ async fn check_members(client: &Client) -> anyhow::Result<()> {
         .member("rank", Numbers)
         .await?;
     client.create_index("tickets", "closed").times().await?;
+    client.create_index("tickets", "note").await?;
     ensure!(Documents::<Ticket>::check().is_empty());
     let tickets = client.documents::<Ticket>("tickets");
     let close = |ticket: &mut Ticket| {
         ticket.closed = Some(OffsetDateTime::UNIX_EPOCH);
+        ticket.note = "late".to_owned();
         ticket.extra = Whole(json!({ "rank": 3 }));
         ticket.queue = Some(Whole(Queue {
             team: "billing".to_owned(),
@@ -140,11 +144,14 @@ async fn check_members(client: &Client) -> anyhow::Result<()> {
         open().descending(),
         open().range(..DateTime::UNIX_EPOCH),
         open().eq("1969-12-31T23:30:00Z"),
+        tickets.find("note").range("a"..),
         tickets.find("extra").range(2..),
         tickets.find("closed").eq(OffsetDateTime::UNIX_EPOCH),
     ];
     let refused = [
         (inbox().eq(Status::Open).eq("billing"), "in their order"),
+        (tickets.find("note").eq(""), "`skip_serializing_if`"),
+        (tickets.find("note").range(.."a"), "`skip_serializing_if`"),
         (inbox().eq(true), "in their order"),
         (inbox().eq(Uuid::nil()), "in their order"),
         (inbox().eq(None::<String>), "in their order"),

@@ -53,7 +53,7 @@ pub(super) async fn form(gateway: &Gateway, bucket: &str, search: &Search) -> Op
             label { "Within partition key" input name="within" size="12" value=(search.within); }
             label {
                 "Digits as text"
-                input type="checkbox" name="as_text" value="true" checked[!search.as_text.is_empty()];
+                input type="checkbox" name="as_text" checked[!search.as_text.is_empty()];
             }
             button { "Find by field" }
         }

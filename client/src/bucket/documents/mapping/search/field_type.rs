@@ -165,10 +165,10 @@ impl FieldType<'_> {
         value.has_type(|name| name.contains("::") && self.shape.declared.contains(name))
     }
 
-    /// Returns whether every readable register has this member.
+    /// Returns whether neither this member nor a member around it can be `None`.
     pub(super) fn is_required(&self) -> bool {
-        let least = self.object(self.index.field.names(), Vec::new());
-        least.is_some_and(|least| self.part_of(least.as_bytes()).is_some())
+        let (path, field) = (self.shape.path, self.index.field.names());
+        (field.len()..path.len()).all(|last| self.offer(&path[..=last], "null").is_err())
     }
 
     fn part_of(&self, register: &[u8]) -> Option<Vec<u8>> {

@@ -262,8 +262,8 @@ const OTHER_TYPE: &str = "give a value in the form that the field stores, and th
 const NEVER_MISSING: &str = "is never `None`; give the members of a compound index in their order";
 const ONE_VALUE: &str = "is stored as one value; use a `Set` to find its elements, or a compound \
     index to find by its members";
-const UNORDERED: &str = "has no stored order that is known to be its order in Rust; find each value \
-    with `eq` in an index of text, or store a `String`, a number or an RFC 3339 time instead";
+const UNORDERED: &str = "has no stored order that is known to be its order in Rust; find each \
+    value with `eq` in an index of text, or store a `String`, a number or an RFC 3339 time instead";
 const QUOTED: &str = "is stored as JSON, which changes the order of texts; find it with `eq`, or \
     store it without `Whole`";
 const QUOTED_NUMBER: &str = "is stored in quotes, and so is skipped; create an index of decimals";
