@@ -12,7 +12,7 @@ impl Bucket {
         Query::whole(&self.target(key), kind, ReadAnswer::any)
     }
 
-    /// Reads some parts of a map. Only the cost of a [count](Pick::Count) grows with the map's size.
+    /// Reads some parts of a map. Only the cost of a [count](Pick::Count) grows with its size.
     ///
     /// The result is `None` in the rare case that only a read of the whole key can tell what else
     /// the map holds. Its context serves only for its [fingerprint](crate::Context::fingerprint),
