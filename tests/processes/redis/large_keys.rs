@@ -20,6 +20,7 @@ async fn parts_of_a_key_give_the_replies_of_the_whole_key() -> anyhow::Result<()
     compare_with_whole_key(&mut fronts).await?;
     push_at_once(&mut fronts).await?;
     send_little(&cluster, &mut fronts[0]).await?;
+    read_in_a_pipeline(&mut fronts[0]).await?;
     serve_in_format_8(&mut cluster).await?;
     cluster.finish()
 }
@@ -39,7 +40,10 @@ async fn serve_in_format_8(cluster: &mut Cluster) -> anyhow::Result<()> {
     let count = Pick::Count(vec![b"e".to_vec().into()]);
     let refused = bucket.excerpt("k", vec![count]).await.err();
     let code = refused.as_ref().and_then(|error| error.code());
-    ensure!(code == Some(&FailureCode::UPGRADE_NOT_FINISHED), "{refused:?}");
+    ensure!(
+        code == Some(&FailureCode::UPGRADE_NOT_FINISHED),
+        "{refused:?}"
+    );
     let front = Front::start(cluster).await?;
     let lines = "RPUSH key a b = :2; LTRIM key 1 -1 = +OK; LINDEX key 0 = b; LLEN key = :1";
     run(&mut front.connect().await?, "old", lines).await
@@ -150,6 +154,28 @@ async fn push_at_once([first, second]: &mut [Connection; 2]) -> anyhow::Result<(
     first
         .expect("LRANGE shared 0 -1", &format!("[{items}]"))
         .await
+}
+
+/// The reads of a pipeline wait together, so they may share a request.
+async fn read_in_a_pipeline(redis: &mut Connection) -> anyhow::Result<()> {
+    for key in 0..8 {
+        let line = format!("RPUSH list{key} {key} a b c d e f g h {key}");
+        redis.expect(&line, ":10").await?;
+    }
+    for (line, expected) in [
+        ("LRANGE list# 0 1", "[# a]"),
+        ("LINDEX list# -1", "#"),
+        ("LLEN list#", ":10"),
+    ] {
+        let keys = (0..8).map(|key| key.to_string());
+        let lines = keys.clone().map(|key| line.replace('#', &key) + "\r\n");
+        redis.write(lines.collect::<String>()).await?;
+        for key in keys {
+            let reply = redis.receive().await?.text();
+            ensure!(reply == expected.replace('#', &key), "{line}: {reply}");
+        }
+    }
+    Ok(())
 }
 
 /// The nodes answer with a small part of a key of 100 KB.

@@ -42,7 +42,9 @@ pub(crate) fn answer(
     let excerpt = operation.selection.excerpt();
     let mut unread = excerpt.map_or_else(Unread::default, |it| Unread::of(it, &replies));
     // A session must remember the versions that it has seen, and a count does not name them.
-    unread.count.take_if(|_| is_in_session);
+    // Nor does an equal clock stand for a peer's count: copied rows can be ahead of their clock.
+    let has_quorum = replies.len() >= operation.r.into();
+    unread.count.take_if(|_| is_in_session || !has_quorum);
     let replies = replies.into_values();
     let JoinedRows {
         mut rows,

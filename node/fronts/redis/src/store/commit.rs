@@ -13,6 +13,7 @@ use crate::commands::{Call, MAY_BE_APPLIED, Writes, run_all};
 use crate::commit::{Commit, Growth, Refusal, Step, Stored, Write};
 use crate::entry::Entry;
 use crate::resp::Reply;
+use starling::wire::Pick;
 use starling::{Error, Found, Key, Kind, Query, Scope, State};
 use views::clock::{Stopwatch, wall};
 
@@ -125,7 +126,7 @@ impl Batch<'_> {
             let next = match step {
                 Step::ReadWhole => {
                     let read = || bucket.state(key, Kind::Map);
-                    let found = self.read(&self.store.whole_reads, read).await;
+                    let found = self.read(Some(&self.store.whole_reads), read).await;
                     found.map(|found| commit.handle_read(Some(stored(found)), self.missing()))
                 }
                 Step::ReadPages => {
@@ -137,7 +138,10 @@ impl Batch<'_> {
                 }
                 Step::ReadExcerpt(ref picks) => {
                     let read = || bucket.excerpt(key, picks.clone());
-                    let found = self.read(&self.store.excerpt_reads, read).await;
+                    // A shared read has the rows of one owner, and a count needs those of a quorum.
+                    let is_counted = picks.iter().any(|pick| matches!(pick, Pick::Count(_)));
+                    let others = (!is_counted).then_some(&self.store.excerpt_reads);
+                    let found = self.read(others, read).await;
                     found.map(|found| commit.handle_read(found.map(stored), self.missing()))
                 }
                 Step::Write(ref write) => {
@@ -176,7 +180,7 @@ impl Batch<'_> {
     /// Reads monotonically. Otherwise a read could see a write in flight, and the next one miss it.
     async fn read<T: 'static>(
         &self,
-        others: &Gathering<T>,
+        others: Option<&Gathering<T>>,
         query: impl Fn() -> Query<T>,
     ) -> Result<T, Error> {
         let query = || match self.store.forced_r(self.database.maps.name()) {
@@ -188,7 +192,9 @@ impl Batch<'_> {
             return query().monotonic().before_removal().await;
         }
         // Beside writes, the owners of a partition usually differ, and a shared read is in vain.
-        if self.calls.iter().all(|call| call.writes == Writes::Never) {
+        if let Some(others) = others
+            && self.calls.iter().all(|call| call.writes == Writes::Never)
+        {
             return others.join(|| query().monotonic()).await.await;
         }
         query().monotonic().await
