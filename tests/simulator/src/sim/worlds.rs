@@ -69,6 +69,7 @@ impl World {
         let mut random = random_for(seed, "world");
         let workloads = match (self, random.u32(..10)) {
             (Self::Proposers, _) => Workloads::default(),
+            _ if features.has(Feature::Loads) => Workloads::CLIENTS,
             (_, 0..7) if features.has(Feature::OldContexts) && self == Self::Duplicates => {
                 Workloads::CLIENTS
             }
@@ -92,6 +93,9 @@ impl World {
         random.shuffle(&mut plan.buckets);
         plan.buckets.sort_by_key(|(kind, _)| *kind != Kind::Map);
         plan.buckets.truncate(usize::from(workloads.has_clients));
+        if plan.has(Feature::Loads) {
+            plan.buckets[0].0 = Kind::Value;
+        }
         plan.keys = 2;
         plan.clients = if workloads.has_clients { 2 } else { 0 };
         plan.think = random.u64(10..=80) * MS;
@@ -163,7 +167,7 @@ const DUPLICATES: Shares = &[
     (Feature::OtherKinds, 30),
     (Feature::BoundedCounters, 10),
     (Feature::Batches, 30),
-    (Feature::Loads, 15),
+    (Feature::Loads, 8),
     (Feature::HotKeys, 50),
     (Feature::BlindWrites, 30),
     (Feature::FinishedReports, 50),
