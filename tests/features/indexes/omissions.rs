@@ -137,12 +137,17 @@ async fn check_expiry(client: &Client) -> anyhow::Result<()> {
         let team = |key| bucket.map(key).register("team").set("billing");
         team("brief").ttl(HOUR).await?;
         team("lasting").no_ttl().await?;
+        let own = team("own");
+        match name {
+            "renewed" => own.no_ttl().element_ttl(HOUR).await?,
+            _ => own.ttl(HOUR).await?,
+        };
         for field in ["state", "group"] {
             client.create_index(name, field).await?;
-            ensure!(bucket.documents::<Ticket>().store_defaults(field).await? == 2);
+            ensure!(bucket.documents::<Ticket>().store_defaults(field).await? == 3);
         }
         let mut expiries = Vec::new();
-        for key in ["brief", "lasting"] {
+        for key in ["brief", "lasting", "own"] {
             let of_key = bucket.map(key).read().await?.ttl();
             ensure!(of_key.is_none_or(|left| left <= HOUR), "{name}");
             let contents = bucket.contents(key, Kind::Map).next_page().await?;
@@ -151,7 +156,7 @@ async fn check_expiry(client: &Client) -> anyhow::Result<()> {
             expiries.extend(fields.map(|field| of_key.is_some() || field.expires_ms.is_some()));
         }
         ensure!(
-            expiries == [true, true, true, false, false, false],
+            expiries == [[true; 3], [false; 3], [true; 3]].concat(),
             "{name}: {expiries:?}"
         );
     }

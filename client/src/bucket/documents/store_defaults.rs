@@ -204,9 +204,11 @@ impl<'a> Job<'a> {
         let keeps_expiry = Edit::of_expiry(Expiry::AtLeast(1));
         edits.extend(self.has_key_expiry.then_some(keeps_expiry));
         let mut write = self.bucket.change_all(key, edits).context(read.context());
-        write = match expires_ms {
-            Some(expires_ms) => write.ttl(self.time_until(expires_ms).await?),
-            None => write.no_ttl(),
+        write = match (expires_ms, self.has_key_expiry) {
+            (Some(end_ms), true) => write.element_ttl(self.time_until(end_ms).await?),
+            (Some(end_ms), false) => write.ttl(self.time_until(end_ms).await?),
+            (None, true) => write,
+            (None, false) => write.no_ttl(),
         };
         write = write.only_if_all(vec![Requirement::Exists]);
         if is_conditional {

@@ -13,7 +13,8 @@
 //! | `record`, `names`, `number`, `conversion` | a record, and finding and parsing its fields |
 //! | `plan`, `document` | from a record to a write |
 //! | `precheck`, `remarks`, `doubt` | the check before the first write |
-//! | `dialect`, `duplicates`, `indexes`, `notation`, `spellings`, `total` | what that check looks for |
+//! | `dialect`, `duplicates`, `notation`, `spellings`, `total` | what that check looks for |
+//! | `indexes` | the values that an index would skip, which that check refuses too |
 //! | `run`, `write` | the loop, and one write |
 //! | `windows`, `loading`, `load` | which values form loads, the loop for them, and one load |
 //! | `progress`, `finished`, `generation` | what is imported, and whether the bucket still has it |
