@@ -115,7 +115,7 @@ impl ManyReads {
 }
 
 impl Coordinator {
-    /// Handles this node's rows for a read of many keys, in the order of [`super::Effect::ReadList`].
+    /// Handles the results of an [`Effect::ReadList`](super::Effect::ReadList).
     pub(crate) fn handle_own_rows(
         &mut self,
         now: Moment,

@@ -14,7 +14,7 @@ pub struct ReadList {
     pub(super) results: Vec<Option<RowsRead>>,
     /// The bytes of the results.
     pub(super) bytes: usize,
-    /// How many reads were too large, and so in vain.
+    /// How many reads were too large to be kept.
     too_large: usize,
     until: Time,
 }

@@ -228,8 +228,9 @@ impl Pool {
 
 impl ReaderParts {
     fn read_list(&self, mut list: ReadList) -> ReadList {
-        let store = self.store.borrow();
         while let Some(read) = list.next_read(self.clock.time()) {
+            // A store that must be reopened waits for one read, not for the whole list.
+            let store = self.store.borrow();
             let rows = self.views.read_waiting(read, &self.limits, &*store);
             list.handle_rows(rows);
         }

@@ -22,7 +22,7 @@ use crate::forms::{Contents, Encoding, Scope, decode};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
 use listener::Account;
-use starling::{BucketProperties, Context, Key, State as Held};
+use starling::{Bucket, BucketProperties, Context, Key, Kind, State as Held};
 use views::bytes::JsonBytes;
 use views::text::milliseconds;
 
@@ -410,7 +410,13 @@ async fn fetch(
             ttl: ttl.flatten(),
         });
     }
-    let found = query_of(gateway, session, bucket, &key, quorum).await?;
+    let found = query_of(
+        &bucket_in(session, gateway, &bucket.name),
+        bucket.kind,
+        &key,
+        quorum,
+    )
+    .await?;
     Ok(Found::of_mergeable(key, found))
 }
 
@@ -426,7 +432,8 @@ async fn fetch_all<'a>(
         let reads = stream::iter(keys).map(move |key| fetch(gateway, session, bucket, key, quorum));
         return reads.buffered(READS_AT_ONCE).boxed();
     }
-    let query = |key| query_of(gateway, session, bucket, key, quorum);
+    let handle = bucket_in(session, gateway, &bucket.name);
+    let query = |key| query_of(&handle, bucket.kind, key, quorum);
     let mut queries = Vec::from_iter(keys.iter().map(query));
     starling::Query::read_together(&mut queries).await;
     let reads = stream::iter(keys.into_iter().zip(queries));
@@ -435,13 +442,12 @@ async fn fetch_all<'a>(
 }
 
 fn query_of(
-    gateway: &Gateway,
-    session: &InSession,
-    bucket: &BucketProperties,
+    bucket: &Bucket,
+    kind: Kind,
     key: &Key,
     quorum: Quorum,
 ) -> starling::Query<starling::Found<Held>> {
-    let mut query = bucket_in(session, gateway, &bucket.name).state(key, bucket.kind);
+    let mut query = bucket.state(key, kind);
     if let Some(scope) = quorum.scope {
         query = query.scope(scope.into());
     }

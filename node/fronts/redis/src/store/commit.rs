@@ -191,7 +191,7 @@ impl Batch<'_> {
         if self.calls.iter().all(removes) {
             return query().monotonic().before_removal().await;
         }
-        // Beside writes, the owners of a partition usually differ, and a shared read is in vain.
+        // Beside writes, the owners of a partition usually differ, so sharing would not pay.
         if let Some(others) = others
             && self.calls.iter().all(|call| call.writes == Writes::Never)
         {
