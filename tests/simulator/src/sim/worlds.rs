@@ -146,6 +146,7 @@ type Shares = &'static [(Feature, u32)];
 
 const COMMON: Shares = &[
     (Feature::OtherN, 10),
+    (Feature::ManyKeys, 30),
     (Feature::Triggers, 60),
     (Feature::TinyLimits, 50),
     (Feature::Cuts, 75),
