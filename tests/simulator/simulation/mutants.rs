@@ -52,7 +52,7 @@ searches! {
     ],
     Node(StateAfterBatch) returned_states 3121 [SlowDisks HotKeys -Loss -SlowLinks],
     Node(AnsweredUnconfirmed) monotonic_reads 1603032 [MonotonicReads HotKeys Loss],
-    Node(ManyKeysUncompared) quorum_reads 1 [ManyKeys Loss HotKeys -Sessions],
+    Node(ManyKeysUncompared) quorum_reads 52 [ManyKeys Loss HotKeys -Sessions],
     Node(SessionUnchecked) sessions 111 [Sessions],
     Node(SessionLostAfterLocalOwners) sessions 15797 [Sessions Regions Isolation],
     Node(AckBeforeWrite) durability 19 [MachineCrashes],
