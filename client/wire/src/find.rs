@@ -144,12 +144,12 @@ pub struct CandidatePage {
     pub is_building: bool,
     /// Whether a partition is left out because its vnode does not count for reads.
     pub is_catching_up: bool,
+    /// Whether the page belongs to a descending find.
+    #[serde(default)]
+    pub is_descending: bool,
     /// Whether the index has skipped a value in one of the partitions.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_skipped: bool,
-    /// Whether the page belongs to a descending find.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_descending: bool,
 }
 
 /// A set of partitions, with one bit for each.

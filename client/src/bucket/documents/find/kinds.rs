@@ -61,8 +61,8 @@ async fn look(
         let read = Query::new(bucket.target(&key), Kind::Map, field, ReadAnswer::any).await?;
         if let Err(misfit @ Misfit::Kind(_)) = index.is_stored_in(read.value()) {
             return Ok(Some(format!(
-                "the index is empty, and field `{}` of document {key} {misfit}; copy the value into \
-                 a register, and index that",
+                "the index is empty, and field `{}` of document {key} {misfit}; copy the value \
+                 into a register, and index that",
                 index.field
             )));
         }
