@@ -134,7 +134,9 @@ async fn a_compound_index_finds_and_counts_by_members() -> anyhow::Result<()> {
     );
     ensure!(!page.contains("key=ada"), "{page}");
 
-    put(&api, "ada", "Net wt. kg", "heavy").await?;
+    let heavy = json!({ "op": "put", "path": ["Net wt. kg"], "kind": "register", "value": "much" });
+    api.send("POST b/keys/ada", &[], json!({ "changes": [heavy] }), 200)
+        .await?;
     let weight = "Net%20wt.%20kg";
     api.send(&format!("PUT b/indexes/{weight}"), &[], NUMBERS, 400)
         .await?;
@@ -152,7 +154,7 @@ async fn wrong_requests_and_users_without_the_right_are_refused() -> anyhow::Res
     create_index(&api, "age", NUMBERS).await?;
     for (line, body, status) in [
         ("PUT b/indexes/age", "", 400),
-        ("PUT b/indexes/a..b", "", 400),
+        ("PUT b/indexes/name", r#"{"field": ""}"#, 400),
         ("PUT b/indexes/name?order=numbers", "", 400),
         ("PUT b/indexes/name", r#"{"order": "dates"}"#, 422),
         ("PUT v/indexes/name", "", 400),
