@@ -77,8 +77,9 @@ impl Excerpt {
 
     /// Adds the fields whose entries are counted as of `now_ms`. `None` if two of them overlap.
     pub fn with_count(mut self, fields: Vec<Bounds>, now_ms: u64) -> Option<Self> {
+        // An unused time would be lost with the empty extension, which is not sent.
+        self.extension.counted_at_ms = if fields.is_empty() { 0 } else { now_ms };
         self.extension.counted = spans(&self.key, fields)?;
-        self.extension.counted_at_ms = now_ms;
         Some(self)
     }
 
