@@ -425,8 +425,8 @@ pub enum Mutant {
     SessionIgnoresMissingCauses,
     /// A node has owners leave out expired rows by a clock that is not confirmed.
     AbridgedByUnconfirmedClock,
-    /// A page is answered from one owner although the clocks of its peers lack a version in it.
-    PageShowsUnconfirmed,
+    /// A read is answered from one owner although the clocks of its peers lack a version in it.
+    ClocksHideUnconfirmed,
     /// A request gives up if one pull cannot bring all events that it needs.
     LargePullGivenUp,
     /// A clear that covers no event is stored.

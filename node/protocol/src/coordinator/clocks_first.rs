@@ -9,8 +9,8 @@
 //! that peer's rows would add nothing to the join. The local read comes last, so that a write still
 //! in transit rarely forces the fallback.
 //!
-//! A page of keys or fields also needs each of its versions in the clock of every peer. Any other
-//! version may be unconfirmed (`unconfirmed.rs`), which only the rows of the peers can tell.
+//! Each version that is read must also be in the clock of every peer. Any other version may be
+//! unconfirmed (`unconfirmed.rs`), which only the rows of the peers can tell.
 
 use std::collections::BTreeMap;
 
@@ -98,7 +98,7 @@ impl ClocksFirst {
             return;
         };
         if from == self.here {
-            self.has_failed |= !self.clocks.iter().all(|peer| self.suffices(&rows, peer));
+            self.has_failed |= !self.clocks.iter().all(|peer| Self::suffices(&rows, peer));
             self.own = Some(rows);
         } else if self.awaited.remove(from) {
             self.clocks.push(rows.clock);
@@ -116,11 +116,9 @@ impl ClocksFirst {
     }
 
     /// Returns true if the rows of a peer with this clock cannot change the answer.
-    fn suffices(&self, own: &RowsRead, peer: &Clock) -> bool {
-        mutant!(PageShowsUnconfirmed => return own.clock.covers(peer));
-        let selection = &self.operation.selection;
-        let is_page = matches!(selection, Selection::Page(..) | Selection::Entries(_));
-        own.clock.covers(peer) && (!is_page || dots(own).all(|(_, dot)| peer.contains(dot)))
+    fn suffices(own: &RowsRead, peer: &Clock) -> bool {
+        mutant!(ClocksHideUnconfirmed => return own.clock.covers(peer));
+        own.clock.covers(peer) && dots(own).all(|(_, dot)| peer.contains(dot))
     }
 
     /// Handles the expiry of the timer from [`ClocksFirst::poll_timeout`].

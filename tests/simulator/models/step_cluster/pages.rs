@@ -332,7 +332,7 @@ fn pages_show_what_single_reads_show_while_an_owner_lags() {
 
 #[test]
 fn clocks_suffice_for_a_page_only_if_they_have_all_of_its_versions() {
-    assert_catches(Mutant::PageShowsUnconfirmed, || {
+    assert_catches(Mutant::ClocksHideUnconfirmed, || {
         let mut owners = Owners::new(Gate::SUPPORTED);
         for number in 0..50 {
             owners.change(&message(number), vec![assign("a", 1_000)]);

@@ -1,6 +1,8 @@
 //! Reads that ask the other owners only for their clocks.
 
+use super::monotonic::row;
 use super::{HERE, Harness, OTHERS};
+use crate::mutants::{Mutant, assert_catches};
 use crdt::{Actor, Dot};
 use ring::NodeId;
 
@@ -32,6 +34,16 @@ fn a_peer_that_has_seen_more_is_asked_for_its_rows() {
     assert_eq!((harness.answered, harness.open.len()), (0, 1));
     harness.answer(2, &OTHERS);
     assert_eq!(harness.answered, 1);
+}
+
+#[test]
+fn a_get_does_not_show_a_version_that_only_the_coordinator_has() {
+    assert_catches(Mutant::ClocksHideUnconfirmed, || {
+        let mut harness = begun(&[]);
+        harness.rows.insert(HERE, row(None));
+        harness.answer(1, &OTHERS);
+        (harness.answered, harness.open.len()) == (0, 1)
+    });
 }
 
 #[test]

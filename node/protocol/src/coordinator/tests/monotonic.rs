@@ -26,7 +26,7 @@ fn events(upto: u64) -> Clock {
 }
 
 /// Returns the row of the key with the version of its first event, which may expire.
-fn row(expires_ms: Option<u64>) -> Vec<KeyedRow> {
+pub(super) fn row(expires_ms: Option<u64>) -> Vec<KeyedRow> {
     let version = Version {
         expires_ms,
         ..Version::new(Hlc::at(1), None, Bytes::from_static(b"v"))
