@@ -88,8 +88,8 @@ impl Client {
     pub async fn load(&self, mut load: LoadRequest) -> Result<bool, Error> {
         if load.is_plain {
             let (write, profile) = (&mut load.first, self.core.profile());
-            write.w = write.w.or(profile.default_w());
-            write.durability = write.durability.or(profile.default_durability());
+            write.w = write.w.or_else(|| profile.default_w());
+            write.durability = write.durability.or_else(|| profile.default_durability());
             if write.scope.is_local() {
                 write.scope = profile.scope;
             }

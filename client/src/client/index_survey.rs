@@ -79,7 +79,7 @@ impl Surveyor<'_> {
                     Ok(_) => {}
                     Err(misfit) => {
                         survey.skipped += 1;
-                        survey.example.get_or_insert((key.clone(), misfit));
+                        survey.example.get_or_insert_with(|| (key.clone(), misfit));
                     }
                 }
             }

@@ -9,7 +9,8 @@
 //!
 //! Compare [`Gate::format`] before storing or sending anything that the previous release would
 //! refuse or misunderstand. Nodes hear of the gate at different times, so each must read the new
-//! format before it writes it. Formats 8 and 9 differ only in their number.
+//! format before it writes it. Format 9 adds the requests for many keys, indexes within partition
+//! keys, and the note that an index lacks defaults.
 //!
 //! Data in a format before [`Gate::OLDEST`] is raised to that one when its node starts.
 

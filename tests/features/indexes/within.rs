@@ -150,9 +150,11 @@ async fn paged(find: impl Fn() -> Find<Document<Message>>) -> anyhow::Result<Str
     Ok(sorts)
 }
 
+type NewFind<'a> = &'a dyn Fn() -> Find<Document<Message>>;
+
 async fn check_hits(messages: &Messages) -> anyhow::Result<()> {
     let channel = messages.within(CHANNEL);
-    let finds: [(&dyn Fn() -> Find<Document<Message>>, &str); 7] = [
+    let finds: [(NewFind<'_>, &str); 7] = [
         (&|| channel.find("author").eq("ada"), "acegik"),
         (&|| channel.find("author").eq("ad"), ""),
         (&|| channel.find("likes").eq(11), "cd"),

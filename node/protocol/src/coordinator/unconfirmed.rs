@@ -158,8 +158,9 @@ pub(super) fn unconfirmed_versions(
     let mut unconfirmed = UnconfirmedVersions::new();
     mutant!(DoubtfulVersionShown => return unconfirmed);
     let reverse = match &operation.selection {
-        Selection::Key(_) | Selection::Row(_) | Selection::Excerpt(_) => false,
-        Selection::Entries(_) => false,
+        Selection::Key(_) | Selection::Row(_) | Selection::Excerpt(_) | Selection::Entries(_) => {
+            false
+        }
         Selection::Range(range) | Selection::Page(range, _) => range.reverse,
         // Each owner picks different rows, so the replies cannot be compared.
         Selection::Keys { .. } | Selection::Sample(_) | Selection::Names { .. } => {

@@ -156,7 +156,7 @@ impl Simulation {
 impl SoughtKey {
     /// Returns the state that a page shows of the key; `None` if the page does not tell.
     fn find_in(&self, page: Response) -> Option<ReadResponse> {
-        let (keys, is_last): (Vec<(Key, Held)>, bool) = match page {
+        let (keys, is_last): (Vec<_>, _) = match page {
             Response::Read(fields) => return fields.next.is_none().then_some(fields),
             Response::Entries(page) => {
                 let keys = page.entries.into_iter().map(|it| (it.key, it.held));

@@ -125,9 +125,11 @@ impl ClientApi {
     }
 }
 
+type RowsOfKey = (KeyPrefix, BTreeMap<RowKey, Row>);
+
 /// Splits rows by their keys, in order.
-pub(super) fn rows_by_key(rows: BTreeMap<RowKey, Row>) -> Vec<(KeyPrefix, BTreeMap<RowKey, Row>)> {
-    let mut by_key: Vec<(KeyPrefix, BTreeMap<RowKey, Row>)> = Vec::new();
+pub(super) fn rows_by_key(rows: BTreeMap<RowKey, Row>) -> Vec<RowsOfKey> {
+    let mut by_key: Vec<RowsOfKey> = Vec::new();
     for (key, row) in rows {
         match by_key.last_mut() {
             Some((prefix, of_key)) if key.is_of(prefix) => drop(of_key.insert(key, row)),

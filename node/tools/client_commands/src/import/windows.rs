@@ -138,9 +138,10 @@ impl Window {
         let mut entries = self.entries.into_iter().peekable();
         while let Some(Entry { line, record }) = entries.next() {
             // The lines of one key are written in order. The next window may begin with a sibling.
-            let may_have_sibling = entries.peek().map_or(self.gauge.is_full(), |next| {
-                next.record.as_ref().is_ok_and(|next| next.is_sibling)
-            });
+            let may_have_sibling = entries.peek().map_or_else(
+                || self.gauge.is_full(),
+                |next| next.record.as_ref().is_ok_and(|next| next.is_sibling),
+            );
             let record = match record {
                 Ok(record) if is_plain(&record) && !may_have_sibling => record,
                 record => {

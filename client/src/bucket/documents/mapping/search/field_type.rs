@@ -20,11 +20,14 @@ use wire::{Edit, IndexDefinition, Kind, Mutation};
 /// The type of a program's documents.
 #[derive(Clone, Copy)]
 pub(crate) struct DocumentType {
-    probe: for<'a> fn(&'a [ByteBuf], usize, Option<&'a str>) -> Probe<'a>,
-    /// Decodes a map, and encodes it again. Notes the names of its fields and their types.
-    rewrite: fn(&MapState, &RefCell<Vec<&'static str>>) -> Option<Fields>,
+    probe: NewProbe,
+    rewrite: Rewrite,
     pub(crate) unstored: Unstored,
 }
+
+type NewProbe = for<'a> fn(&'a [ByteBuf], usize, Option<&'a str>) -> Probe<'a>;
+/// Decodes a map, and encodes it again. Notes the names of its fields and their types.
+type Rewrite = fn(&MapState, &RefCell<Vec<&'static str>>) -> Option<Fields>;
 
 /// The type of one part of an index.
 pub(super) struct FieldType<'a> {
