@@ -87,6 +87,15 @@ async fn finds(meter: &mut Meter, client: &Client) -> anyhow::Result<()> {
         ensure!(find.next_page().await?.len() == 20);
         Ok(())
     };
+    meter.measure(case.few(), page).await?;
+
+    let case = Case::new("find within a key, a page of 20", PAGE_OF_DOCUMENTS);
+    let chat = &client.documents::<Order>("chats").within("long");
+    let page = |number| async move {
+        let mut find = chat.find("city").eq(city(number)).page_size(20);
+        ensure!(find.next_page().await?.len() == 20);
+        Ok(())
+    };
     meter.measure(case.few(), page).await
 }
 

@@ -22,11 +22,6 @@ pub async fn measure(meter: &mut Meter, cluster: &Cluster) -> anyhow::Result<()>
         meter.measure(case, |_| cluster.run(line)).await?;
     }
 
-    let case = Case::new("a value of `backup create`", WATCHED).each_of(KEYS);
-    let backup = |number| run(format!("backup create backups-{number} --bucket values"));
-    meter.measure(case, backup).await?;
-
-    cluster.run("backup create backups --bucket values").await?;
     let case = Case::floor(RESTORED).each_of(KEYS);
     let restore = "restore backups --bucket values --into";
     let restore = |number| run(format!("{restore} restored-{number}"));

@@ -24,6 +24,7 @@ pub async fn run(binary: &Path, directory: &Path, table: &Path) -> anyhow::Resul
     let mut cluster = Cluster::form(binary, directory, shape, Arc::default()).await?;
     let client = cluster.client().await?;
     data::create(&client, directory).await?;
+    cluster.run("backup create backups").await?;
     let token = data::text(24);
     let gateway = gateway::Gateway::start(&mut cluster, &token).await?;
     let front = front::Front::start(&mut cluster, &token).await?;
