@@ -153,9 +153,13 @@ impl Counter<'_> {
             has_later && !is_reset(dot)
         });
         let carried = i128::try_from(carried.count()).unwrap_or(i128::MAX);
+        // Before disks lose a reset or the attempt that it removed, an owner may already have
+        // cancelled the other attempts, as the client's delete requires.
+        let was_deleted = gone.iter().any(|dot| is_reset(&dot))
+            || dots.iter().chain(&gone).any(|dot| is_reset_by(&lost, dot));
         match (dots.len(), dots.iter().filter(is_reset).count()) {
             (0, _) => 0..=carried.max(1),
-            (_, 0) if dots.iter().any(|dot| is_reset_by(&lost, dot)) => 0..=1 + carried,
+            (_, 0) if was_deleted => 0..=1 + carried,
             (_, 0) => 1..=1 + carried,
             (all, reset) if all == reset => 0..=carried,
             _ => 0..=i128::from(ledger.has_loss) + carried,
