@@ -32,9 +32,21 @@ pub enum Pick {
     /// which equal names count once. The answer has it as the counter [`COUNT_FIELD`], and its
     /// fingerprint is that of the whole key. Only reads accept it, from format 9 on.
     Count(Vec<ByteBuf>),
+    /// A [count](Self::Count) that also ranks the counted registers: by their *score*, the
+    /// big-endian `f64` that begins each value, and then by their other bytes. The answer has the
+    /// values at both ends of that order as the set [`COUNT_FIELD`], lowest first. An excerpt has
+    /// at most one such pick.
+    Ranked {
+        /// The field.
+        path: Vec<ByteBuf>,
+        /// The number of values at the beginning.
+        lowest: u32,
+        /// The number of values at the end.
+        highest: u32,
+    },
 }
 
-/// The name of the field that answers [`Pick::Count`]. No stored field has an empty name.
+/// The name of the fields that answer a count. No stored field has an empty name.
 pub const COUNT_FIELD: &[u8] = b"";
 
 /// A precondition for writing a map or a value, checked against the coordinator's replica.
@@ -77,14 +89,21 @@ impl Pick {
             | Self::Element(path, _)
             | Self::AnyOther(path)
             | Self::Ends { path, .. }
-            | Self::Count(path) => path,
+            | Self::Count(path)
+            | Self::Ranked { path, .. } => path,
         }
+    }
+
+    /// Returns whether the owners visit the whole key for this pick.
+    #[must_use]
+    pub fn is_count(&self) -> bool {
+        matches!(self, Self::Count(_) | Self::Ranked { .. })
     }
 
     /// Returns whether nodes refuse the pick until the upgrade from 0.6.0 is finished.
     #[must_use]
     pub fn needs_format_9(&self) -> bool {
-        matches!(self, Self::Ends { .. } | Self::Count(_))
+        self.is_count() || matches!(self, Self::Ends { .. })
     }
 }
 

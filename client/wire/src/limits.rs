@@ -217,7 +217,11 @@ pub fn check_picks(picks: &[Pick]) -> Result<(), LimitError> {
         check_field(pick.path())?;
         let element = match pick {
             Pick::Element(_, element) => check_element(element).map(|()| element.len())?,
-            Pick::Field(_) | Pick::AnyOther(_) | Pick::Ends { .. } | Pick::Count(_) => 0,
+            Pick::Field(_)
+            | Pick::AnyOther(_)
+            | Pick::Ends { .. }
+            | Pick::Count(_)
+            | Pick::Ranked { .. } => 0,
         };
         let names = pick.path().iter().map(|name| name.len());
         bytes = names.chain([element]).fold(bytes, usize::saturating_add);

@@ -53,8 +53,8 @@ async fn serve_in_format_8(cluster: &mut Cluster) -> anyhow::Result<()> {
 async fn compare_with_whole_key(fronts: &mut [Connection; 2]) -> anyhow::Result<()> {
     let seed = std::env::var("STARLING_REDIS_SEED").map_or(Ok(1), |seed| seed.parse())?;
     let mut random = Rng::with_seed(seed);
-    for round in 0..240 {
-        let forms = [LISTS, LISTS, LISTS, HASHES, SETS, SORTED_SETS][round / 20 % 6];
+    for round in 0..360 {
+        let forms = [LISTS, LISTS, SORTED_SETS, HASHES, SETS, SORTED_SETS][round / 20 % 6];
         let mut lines = Vec::new();
         if round % 20 == 0 {
             lines.extend(["DEL key".to_owned(), fill(forms[0], &mut random)]);
@@ -195,7 +195,11 @@ async fn send_little(cluster: &Cluster, redis: &mut Connection) -> anyhow::Resul
         ("RPUSH", " ", &["LRANGE k 0 9", "LINDEX k -2", "LLEN k"][..]),
         ("RPUSH", " ", &["LPUSH k a", "LTRIM k 0 499", "WATCH k"]),
         ("SADD", " ", &["SCARD k"]),
-        ("ZADD", " 1 ", &["ZCARD k"]),
+        (
+            "ZADD",
+            " 1 ",
+            &["ZCARD k", "ZRANGE k 0 9", "ZREVRANGE k 1 5"],
+        ),
     ] {
         redis.ask("DEL k").await?;
         let entries = names.join(before_name);
@@ -256,6 +260,12 @@ const SORTED_SETS: &[&str] = &[
     "ZADD key 1 name",
     "ZREM key names",
     "ZCARD key",
+    "ZADD key near name -inf name",
+    "ZRANGE key near near WITHSCORES",
+    "ZRANGE key index index REV",
+    "ZREVRANGE key near near",
+    "ZRANGE key 0 name",
+    "ZSCORE key name",
 ];
 const KEYS: &[&str] = &[
     "DEL key",

@@ -16,7 +16,8 @@
 //!
 //! For a **count**, each owner visits all rows of the key, and sends only the number and a digest
 //! of the versions. If all digests are equal, the join would be what each owner has counted.
-//! Otherwise the excerpt is inconclusive.
+//! Otherwise the excerpt is inconclusive. The same visit finds the registers of the lowest and the
+//! highest **ranks**, because rows are stored by name and not by score.
 //!
 //! The fingerprint covers the named rows, which samples have a witness, and the key's expiry. With
 //! a count, it is that of the whole key instead.

@@ -302,6 +302,60 @@ fn ends_and_counts_are_right_or_say_that_they_cannot_tell() {
 }
 
 #[test]
+fn ranks_are_right_or_say_that_they_cannot_tell() {
+    let mut outcomes = BTreeSet::new();
+    for seed in 0..60 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut map = Map::new();
+        let cut_at = random.u32(..40);
+        for number in 0..20 {
+            if number == cut_at {
+                map.cluster.cut(NodeId(3));
+            }
+            let field = random.u32(..12);
+            let value = [
+                &f64::from(random.i8(-3..3)).to_be_bytes()[..],
+                &[random.u8(..)],
+            ]
+            .concat();
+            map.change([match random.u32(..4) {
+                0 => remove(field),
+                _ => Edit {
+                    mutation: Mutation::Put(value.into()),
+                    ..assign(field)
+                },
+            }]);
+        }
+        map.cluster.reconnect(NodeId(3));
+        let (path, lowest, highest) = (vec![name("h")], random.u32(..5), random.u32(..5));
+        let picks = vec![Pick::Ranked {
+            path,
+            lowest,
+            highest,
+        }];
+        let excerpt = map.read(3, Part::Excerpt(picks), random.bool());
+        outcomes.insert(excerpt.context.is_empty());
+        if excerpt.context.is_empty() {
+            continue;
+        }
+        let entries = entries_of(&map.read(1, Part::Whole, false), "h").into_iter();
+        let mut values = Vec::from_iter(entries.filter_map(|entry| match entry.state {
+            State::Register(value) => value,
+            _ => None,
+        }));
+        let score = |value: &[u8]| f64::from_be_bytes(*value.first_chunk().unwrap());
+        values.sort_by(|a, b| score(a).total_cmp(&score(b)).then(a[8].cmp(&b[8])));
+        let end = values.len().saturating_sub(highest as usize);
+        values.drain(end.min(lowest as usize)..end);
+        let State::Map(fields) = &excerpt.state else {
+            panic!("{excerpt:?}");
+        };
+        assert_eq!(fields[1].state, State::Set(values), "{seed}");
+    }
+    assert_eq!(outcomes.len(), 2);
+}
+
+#[test]
 fn a_count_leaves_out_expired_entries_and_no_write_may_pick_one() {
     let mut map = Map::new();
     let expiry = Edit::of_expiry(Expiry::After(2_000));

@@ -24,6 +24,7 @@ use crate::entry::{Collection, Entry, integer};
 use crate::resp::Reply;
 pub(crate) use locks::{LockSign, NO_REDISSON, option_for_lock};
 pub(crate) use moves::decode;
+use ranges::Order;
 pub(crate) use refused::why_refused;
 pub(crate) use scans::{ScanOptions, cursor, scan_reply};
 pub(crate) use script::{Script, ScriptCache};
@@ -62,6 +63,8 @@ pub(crate) enum Reads {
     Ends,
     /// Like `Ends`, and the items outside of the indexes that the arguments give.
     OuterItems,
+    /// The type, and the members of a sorted set between two ranks in ascending order.
+    Ranks(i64, i64),
     /// The type, and the [version](Entry::version).
     Version,
     Everything,
@@ -163,6 +166,8 @@ impl Command {
                     "ZADD" if sorted_sets::has_condition(&words[2..]) => {
                         (access.0, Writes::Conditional)
                     }
+                    "ZRANGE" => (ranges::reads(&words[2..], Order::Ascending), access.1),
+                    "ZREVRANGE" => (ranges::reads(&words[2..], Order::Descending), access.1),
                     _ => access,
                 };
                 (vec![call(access, function, &words[1..])], Combine::Only)

@@ -4,7 +4,7 @@ use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
 
-use super::{Outcome, indexes, upper_case};
+use super::{Outcome, Reads, indexes, upper_case};
 use crate::entry::{Entry, SortedSet, integer, score};
 use crate::resp::Reply;
 
@@ -66,6 +66,23 @@ pub(super) fn range(entry: &Entry, words: &[Bytes], named: Option<(By, Order)>) 
     } else {
         Reply::Array(found.map(|(member, _)| Reply::Bulk(member)).collect())
     })
+}
+
+/// Returns the part of its key that a `ZRANGE` or `ZREVRANGE` with these arguments reads.
+pub(super) fn reads(words: &[Bytes], mut order: Order) -> Reads {
+    for option in &words[2..] {
+        match &*upper_case(option) {
+            "WITHSCORES" => {}
+            "REV" => order = Order::Descending,
+            _ => return Reads::Everything,
+        }
+    }
+    match (integer(&words[0]), integer(&words[1]), order) {
+        (Ok(first), Ok(last), Order::Ascending) => Reads::Ranks(first, last),
+        // Rank 0 from the top is rank -1 from the bottom.
+        (Ok(first), Ok(last), Order::Descending) => Reads::Ranks(!last, !first),
+        _ => Reads::Everything,
+    }
 }
 
 pub(super) fn count(entry: &Entry, words: &[Bytes], by: By) -> Outcome {

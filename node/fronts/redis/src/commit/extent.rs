@@ -4,11 +4,14 @@
 //! a list needs its length too, and the copy then has a placeholder for each item between the ends.
 //! The number of items that a trim removes depends on the length, so it is guessed. If a call shows
 //! or removes a placeholder, the commit reads the whole key.
+//!
+//! Calls that read a sorted set by ranks near an end get the members at its ends, unless one of the
+//! calls writes.
 
 use crate::commands::{Call, Reads, Writes};
 use crate::entry::{
-    Collection, Fields, pick_of_member, pick_of_score, picks_of_ends, picks_of_field,
-    picks_of_type, picks_of_version,
+    Collection, Fields, pick_of_member, pick_of_ranks, pick_of_score, picks_of_ends,
+    picks_of_field, picks_of_type, picks_of_version,
 };
 use starling::wire::Pick;
 
@@ -22,6 +25,8 @@ pub(super) struct Extent {
     /// The numbers of items at the beginning and at the end of a list.
     first: u32,
     last: u32,
+    /// The numbers of members with the lowest and with the highest scores.
+    ranks: Option<(u32, u32)>,
 }
 
 impl Extent {
@@ -36,6 +41,9 @@ impl Extent {
         }
         // A write cannot depend on the ends alone, but on the version that comes with a count.
         let writes = calls.iter().any(|call| call.writes != Writes::Never);
+        if writes && extent.ranks.is_some() {
+            return None;
+        }
         if extent.has_ends() && (writes || extent.is_counted()) {
             extent.count(Collection::List)?;
         }
@@ -48,6 +56,10 @@ impl Extent {
             false => picks_of_type(),
         };
         picks.extend_from_slice(&self.named);
+        picks.extend(
+            self.ranks
+                .map(|(lowest, highest)| pick_of_ranks(lowest, highest)),
+        );
         match self.counted {
             Some(collection) => picks.extend(collection.picks_of_length()),
             None if self.needs_version => picks.extend(picks_of_version()),
@@ -84,11 +96,16 @@ impl Extent {
                 self.named.extend(names.map(|it| pick_of_score(it)));
             }
             Reads::Length(collection) => self.count(collection)?,
-            Reads::Items => match call.indexes().unwrap_or_default() {
-                (0.., last @ 0..) => self.reach(items(last).saturating_add(1), 0),
-                (first @ ..0, ..0) => self.reach(0, items(first.unsigned_abs())),
-                _ => return None,
-            },
+            Reads::Items => {
+                let (first, last) = ends_for(call.indexes().unwrap_or_default())?;
+                self.reach(first, last);
+            }
+            Reads::Ranks(first, last) => {
+                let (lowest, highest) = ends_for((first, last))?;
+                let known = self.ranks.unwrap_or_default();
+                self.ranks = Some((lowest.max(known.0), highest.max(known.1)));
+                self.count(Collection::SortedSet)?;
+            }
             Reads::Ends => self.reach(1, 1),
             Reads::OuterItems => {
                 let (first, last) = call.indexes().unwrap_or_default();
@@ -120,6 +137,16 @@ impl Extent {
 
     fn is_counted(&self) -> bool {
         self.counted.is_some() || self.needs_version
+    }
+}
+
+/// Returns how many entries at the beginning and at the end contain all between two indexes. `None`
+/// if the indexes count from different ends.
+fn ends_for(indexes: (i64, i64)) -> Option<(u32, u32)> {
+    match indexes {
+        (0.., last @ 0..) => Some((items(last).saturating_add(1), 0)),
+        (first @ ..0, ..0) => Some((0, items(first.unsigned_abs()))),
+        _ => None,
     }
 }
 

@@ -4,7 +4,7 @@
 //! more. So it shows the type of the whole key, and a hash does not become empty in it unless it
 //! does in the bucket. Nothing may look at the values of those other entries.
 //!
-//! An excerpt may also have the ends of a list, and the length of one collection.
+//! An excerpt may also have the ends of a list or of a sorted set, and the length of one collection.
 
 use serde_bytes::ByteBuf;
 
@@ -47,6 +47,16 @@ pub(crate) fn picks_of_ends(first: u32, last: u32) -> Vec<Pick> {
     picks.retain(|pick| pick.path() != path);
     picks.push(Pick::Ends { path, first, last });
     picks
+}
+
+/// Returns the pick of the members with the lowest and the highest scores, and of their number.
+pub(crate) fn pick_of_ranks(lowest: u32, highest: u32) -> Pick {
+    let path = path(&[ORDERED, SORTED_SET]);
+    Pick::Ranked {
+        path,
+        lowest,
+        highest,
+    }
 }
 
 /// Returns the picks that show whether a key exists, and its type.

@@ -47,6 +47,7 @@ impl Fields {
         let State::Map(all) = state else {
             return fields;
         };
+        let mut ranked = None;
         for Field {
             name, kind, state, ..
         } in all
@@ -69,9 +70,13 @@ impl Fields {
                 (COUNT_FIELD, State::Counter(count)) => {
                     fields.count = usize::try_from(count).unwrap_or(0);
                 }
+                (COUNT_FIELD, State::Set(values)) => ranked = Some(values),
                 (TOUCHED, _) => fields.is_touched = true,
                 _ => {}
             }
+        }
+        if let Some(values) = ranked {
+            fields.ordered.add_ranked(values.into_iter().map(owned));
         }
         fields
     }

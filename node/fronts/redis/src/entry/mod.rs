@@ -14,8 +14,8 @@ use bytes::Bytes;
 
 use crate::resp::Reply;
 pub(crate) use excerpt::{
-    Collection, pick_of_member, pick_of_score, picks_of_ends, picks_of_field, picks_of_increments,
-    picks_of_type, picks_of_version, requirements_of_increments,
+    Collection, pick_of_member, pick_of_ranks, pick_of_score, picks_of_ends, picks_of_field,
+    picks_of_increments, picks_of_type, picks_of_version, requirements_of_increments,
 };
 pub(crate) use fields::{COUNTER, Fields, HASH, HASH_COUNTERS, MEMBERS, STRING};
 pub(crate) use ordered::{Item, LIST, List, MAX_MEMBER, ORDERED, SORTED_SET, Scored, SortedSet};

@@ -136,6 +136,12 @@ impl Ordered {
         self.list.append(&mut last);
     }
 
+    /// Adds the members that the nodes have ranked, in place of the excerpt's sample.
+    pub(super) fn add_ranked(&mut self, values: impl Iterator<Item = Bytes>) {
+        self.sorted_set.remove(&TOO_LONG[..]);
+        self.sorted_set.extend(values.map(|it| member_of(&it)));
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.sorted_set.is_empty() && self.list.is_empty()
     }
@@ -189,7 +195,6 @@ pub(super) fn name_of(member: &[u8]) -> Vec<u8> {
 /// Decodes the register of a member. An excerpt omits the value of its sample entry, so the sample
 /// gets a placeholder member that is too long for any command to name.
 fn member_of(value: &Bytes) -> (Bytes, Scored) {
-    static TOO_LONG: [u8; MAX_MEMBER + 1] = [0; MAX_MEMBER + 1];
     let (member, score) = match value.first_chunk() {
         Some(score) => (value.slice(score.len()..), f64::from_be_bytes(*score)),
         None => (Bytes::from_static(&TOO_LONG), 0.0),
@@ -210,6 +215,7 @@ pub(crate) const ORDERED: &[u8] = b"o";
 pub(crate) const SORTED_SET: &[u8] = b"z";
 pub(crate) const LIST: &[u8] = b"l";
 pub(crate) const MAX_MEMBER: usize = MAX_ELEMENT;
+static TOO_LONG: [u8; MAX_MEMBER + 1] = [0; MAX_MEMBER + 1];
 /// The starting index of a new list, with room for pushes at both ends.
 const MIDDLE: u128 = 1 << 63;
 /// The position of placeholders, which no list reaches from [`MIDDLE`].

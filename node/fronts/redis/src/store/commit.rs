@@ -139,7 +139,7 @@ impl Batch<'_> {
                 Step::ReadExcerpt(ref picks) => {
                     let read = || bucket.excerpt(key, picks.clone());
                     // A shared read has the rows of one owner, and a count needs those of a quorum.
-                    let is_counted = picks.iter().any(|pick| matches!(pick, Pick::Count(_)));
+                    let is_counted = picks.iter().any(Pick::is_count);
                     let others = (!is_counted).then_some(&self.store.excerpt_reads);
                     let found = self.read(others, read).await;
                     found.map(|found| commit.handle_read(found.map(stored), self.missing()))

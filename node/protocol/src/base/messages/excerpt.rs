@@ -31,6 +31,8 @@ struct Extension {
     counted: Vec<Span>,
     /// The time by which every owner decides which entries have expired.
     counted_at_ms: u64,
+    /// The numbers of the lowest and of the highest counted registers that are read.
+    ranks: Option<(u32, u32)>,
 }
 
 /// A range of which only the first and the last visible rows are read.
@@ -42,13 +44,15 @@ pub(crate) struct Ends {
 }
 
 /// One owner's count of the entries of some fields, with the state of the key that was counted.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryCount {
     pub(crate) entries: u32,
     /// The fingerprint of the whole key.
     pub(crate) fingerprint: u64,
     /// A hash of all versions of the key, including expired ones and those of its lifetimes.
     pub(crate) digest: u64,
+    /// The values of the lowest and of the highest registers, if the excerpt has ranks.
+    pub(crate) ranked: Vec<ByteBuf>,
 }
 
 /// A half-open range of row keys, without the key prefix. Lists of spans are sorted and disjoint.
@@ -81,6 +85,18 @@ impl Excerpt {
         self.extension.counted_at_ms = if fields.is_empty() { 0 } else { now_ms };
         self.extension.counted = spans(&self.key, fields)?;
         Some(self)
+    }
+
+    /// Adds the registers at both ends of the counted fields' order of scores. `None` if the
+    /// excerpt has ranks already.
+    pub fn with_ranks(mut self, lowest: u32, highest: u32) -> Option<Self> {
+        let earlier = self.extension.ranks.replace((lowest, highest));
+        earlier.is_none().then_some(self)
+    }
+
+    pub(crate) fn ranks(&self) -> Option<(usize, usize)> {
+        let (lowest, highest) = self.extension.ranks?;
+        Some((lowest as usize, highest as usize))
     }
 
     pub(crate) fn ends(&self) -> Option<Ends> {
@@ -141,7 +157,7 @@ impl Excerpt {
 
 impl Extension {
     fn is_empty(&self) -> bool {
-        self.ends.is_none() && self.counted.is_empty()
+        self.ends.is_none() && self.counted.is_empty() && self.ranks.is_none()
     }
 }
 

@@ -58,7 +58,7 @@ fn select(
     location.check_kind(&[], Kind::Map)?;
     wire::check_picks(picks).map_err(|error| failure::of_limit(&error))?;
     let (mut named, mut sampled) = (Vec::new(), Vec::new());
-    let (mut ends, mut counted) = (Vec::new(), Vec::new());
+    let (mut ends, mut counted, mut ranks) = (Vec::new(), Vec::new(), Vec::new());
     for pick in picks {
         let path = path(pick.path())?;
         match pick {
@@ -66,6 +66,12 @@ fn select(
             Pick::AnyOther(_) => sampled.push(key.field_range(&path)),
             Pick::Ends { first, last, .. } => ends.push((key.field_range(&path), *first, *last)),
             Pick::Count(_) => counted.push(key.field_range(&path)),
+            Pick::Ranked {
+                lowest, highest, ..
+            } => {
+                counted.push(key.field_range(&path));
+                ranks.push((*lowest, *highest));
+            }
             Pick::Element(_, element) => {
                 let row = key.row_at(&path, Leaf::Element, element);
                 named.push((row.as_bytes().to_vec(), successor(row.as_bytes())));
@@ -76,10 +82,13 @@ fn select(
     for (range, first, last) in ends {
         excerpt = excerpt.and_then(|excerpt| excerpt.with_ends(range, first, last));
     }
+    for (lowest, highest) in ranks {
+        excerpt = excerpt.and_then(|excerpt| excerpt.with_ranks(lowest, highest));
+    }
     let excerpt = excerpt.and_then(|excerpt| excerpt.with_count(counted, now_ms));
     excerpt.map(Box::new).ok_or_else(|| {
         failure::bad_request(
-            &"two picks overlap, or both are of ends; nothing was done: remove one of them",
+            &"two picks overlap, or both are of ends or of ranks; nothing was done: remove one of them",
         )
     })
 }
@@ -138,10 +147,13 @@ pub(super) fn excerpt_response(
         response.state = (kind_entry(Kind::Map).show)(query, &visible)?;
         let mut fingerprint = shown.fingerprint();
         if let (Some(count), State::Map(fields)) = (&done.unread.count, &mut response.state) {
-            let entries = State::Counter(count.entries.into());
+            let field = |kind, state| Field::new(ByteBuf::from(COUNT_FIELD), kind, state);
+            if excerpt.ranks().is_some() {
+                fields.insert(0, field(Kind::Set, State::Set(count.ranked.clone())));
+            }
             fields.insert(
                 0,
-                Field::new(ByteBuf::from(COUNT_FIELD), Kind::Counter, entries),
+                field(Kind::Counter, State::Counter(count.entries.into())),
             );
             fingerprint = count.fingerprint;
         }

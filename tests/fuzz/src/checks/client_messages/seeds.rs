@@ -37,6 +37,11 @@ pub fn seeds() -> Vec<Vec<u8>> {
                 wire::Pick::Field(vec![b"a".to_vec().into()]),
                 wire::Pick::AnyOther(vec![b"b".to_vec().into()]),
                 wire::Pick::Count(vec![b"b".to_vec().into()]),
+                wire::Pick::Ranked {
+                    path: vec![b"b".to_vec().into()],
+                    lowest: 2,
+                    highest: 1,
+                },
                 wire::Pick::Ends {
                     path: vec![b"c".to_vec().into()],
                     first: 1,

@@ -63,8 +63,14 @@ pub(super) fn read(
     add_clears(source, key.as_bytes(), &key.end(), clears, rows)?;
     if let Some(now_ms) = excerpt.counted_at_ms() {
         match count::read(source, excerpt, now_ms, clears, limits)? {
-            Ok(count) => selected.count = Some(Box::new(count)),
+            Ok(count) => {
+                budget.spend_bytes(count.ranked.iter().map(|value| value.len()).sum());
+                selected.count = Some(Box::new(count));
+            }
             Err(refusal) => return Ok(Err(refusal)),
+        }
+        if budget.is_spent() {
+            return Ok(Err(Refusal::TooLarge));
         }
     }
     Ok(Ok(selected))
