@@ -57,6 +57,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{id} is {}", hit.read.age);
     }
     assert_eq!(ada.map(|hit| hit.read.age), Some(36));
+
+    let changed = guests.store_defaults("age").await?;
+    assert_eq!(changed, 0);
     chat(&client).await?;
     Ok(help_desk(&client).await?)
 }
