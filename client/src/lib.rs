@@ -247,10 +247,12 @@ pub use answers::{
 };
 #[doc(hidden)]
 pub use bucket::Contents;
+pub use bucket::documents::partition::live::*;
 pub use bucket::documents::{
     Document, DocumentEdit, DocumentWrite, Documents, Find, Ignorable, Listing, Replace, Save,
     Within, check_document_size,
 };
+pub use bucket::range_delete::*;
 pub use bucket::strong::{
     DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongUpdate, StrongWritten,
     Versioned,

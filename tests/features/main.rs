@@ -12,6 +12,7 @@ mod key_expiry;
 mod many_keys;
 mod merges;
 mod pages;
+mod partitions;
 mod regions;
 mod seed_regions;
 mod services;

@@ -10,6 +10,7 @@ mod keys;
 mod kinds;
 mod list;
 mod map;
+pub(crate) mod range_delete;
 mod scan_by_kind;
 mod session;
 mod set;

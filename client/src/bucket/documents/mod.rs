@@ -7,7 +7,7 @@ mod find;
 mod form;
 mod listing;
 mod mapping;
-mod partition;
+pub(crate) mod partition;
 mod refusals;
 mod replace;
 mod rounds;

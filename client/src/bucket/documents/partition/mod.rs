@@ -1,5 +1,8 @@
 //! The handle for the documents of one partition key.
 
+mod delete_range;
+pub(crate) mod live;
+
 use std::fmt;
 
 use serde::Serialize;

@@ -1,0 +1,1 @@
+//! Deletes a range of the documents of one partition key.

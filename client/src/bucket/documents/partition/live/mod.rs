@@ -1,0 +1,1 @@
+//! A page of the newest documents that stays current.

@@ -1,0 +1,1 @@
+//! Deletes a range of keys, page by page.
