@@ -252,7 +252,7 @@ pub use bucket::documents::{
     Document, DocumentEdit, DocumentWrite, Documents, Find, Ignorable, Listing, Replace, Save,
     Within, check_document_size,
 };
-pub use bucket::range_delete::*;
+pub use bucket::range_delete::{RangeDelete, RangeDeleted};
 pub use bucket::strong::{
     DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongUpdate, StrongWritten,
     Versioned,

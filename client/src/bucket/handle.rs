@@ -10,6 +10,7 @@ use super::keys::Keys;
 use super::kinds::{BoundedCounter, Counter, Extreme, Flag, Register, Sketch, Value};
 use super::list::List;
 use super::map::Map;
+use super::range_delete::{PartitionKeys, RangeDelete};
 use super::session::Session;
 use super::set::{GrowSet, Set};
 use super::typed::{MessagePack, Typed};
@@ -89,6 +90,21 @@ impl Bucket {
         let mut draft = Draft::new(vec![Edit::of_key(Kind::Value, Mutation::Delete)]);
         draft.is_of_any_kind = true;
         Write::of_draft(self.target(key), draft)
+    }
+
+    /// Deletes all keys with this partition key, or a [range](RangeDelete::range) of them.
+    pub fn delete_within(&self, partition_key: impl AsRef<[u8]>) -> RangeDelete {
+        let partition_key = partition_key.as_ref().to_vec();
+        RangeDelete::new(self.clone(), PartitionKeys::One(partition_key))
+    }
+
+    /// Deletes the keys of all partition keys that start with `prefix`, which must not be empty.
+    /// End the prefix with a separator: `acme` also matches `acme-labs/general`.
+    ///
+    /// The search lists all [`keys`](Self::keys) of the bucket, so it does not work in a session.
+    pub fn delete_partition_keys(&self, prefix: impl AsRef<[u8]>) -> RangeDelete {
+        let prefix = prefix.as_ref().to_vec();
+        RangeDelete::new(self.clone(), PartitionKeys::WithPrefix(prefix))
     }
 
     /// Reads a value, passes its siblings to `change` (none if the key does not exist), and writes

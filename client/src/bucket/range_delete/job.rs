@@ -1,0 +1,255 @@
+//! Finds the keys of a deletion, and deletes them in conditional batches.
+//!
+//! One changed key makes a node refuse its whole batch. The job then halves the batch until that
+//! key is alone, which takes two requests for each halving. A batch that is too large is halved in
+//! the same way.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::{PartitionKeys, RangeDelete, RangeDeleted};
+use crate::answers::ReadAnswer;
+use crate::context::Context;
+use crate::error::{Error, ErrorKind};
+use crate::key_target::KeyTarget;
+use crate::operations::{Entry, Scan};
+use wire::{Bucket as BucketProperties, Key, Kind, Outcome};
+
+struct Job<'a> {
+    request: &'a RangeDelete,
+    kind: Kind,
+    r: Option<u8>,
+}
+
+/// A key that a scan has found.
+struct FoundKey {
+    key: Key,
+    /// `None` if the key must be deleted without a condition.
+    context: Option<Context>,
+}
+
+pub(super) async fn run(request: RangeDelete) -> Result<RangeDeleted, Error> {
+    let result = match &request.partition_keys {
+        PartitionKeys::One(partition_key) => {
+            let job = Job::new(&request).await?;
+            job.delete_within(partition_key.clone()).await
+        }
+        PartitionKeys::WithPrefix(prefix) if prefix.is_empty() => {
+            Err(Error::local(ErrorKind::BadRequest, EMPTY_PREFIX))
+        }
+        PartitionKeys::WithPrefix(prefix) => {
+            let job = Job::new(&request).await?;
+            job.delete_partition_keys(prefix).await
+        }
+    };
+    request.tally.finish(result)
+}
+
+impl<'a> Job<'a> {
+    async fn new(request: &'a RangeDelete) -> Result<Self, Error> {
+        let target = request.bucket.target("");
+        wire::validate_bucket_name(&target.bucket)?;
+        target.client.wait_until_connected(request.timeout).await?;
+        let Some(bucket) = target.client.find_bucket(&target.bucket).await? else {
+            let message = format!(
+                "bucket {} does not exist; nothing was deleted: check its name",
+                target.bucket
+            );
+            return Err(Error::local(ErrorKind::UnknownBucket, message));
+        };
+        check_kind(&bucket)?;
+        Ok(Self {
+            request,
+            kind: bucket.kind,
+            r: request.r.or_else(|| overlapping_r(&target, &bucket)),
+        })
+    }
+
+    async fn delete_partition_keys(&self, prefix: &[u8]) -> Result<(), Error> {
+        let request = self.request;
+        let mut keys = request.bucket.keys().scope(request.scope);
+        if let Some(r) = self.r {
+            keys = keys.r(r);
+        }
+        if let Some(timeout) = request.timeout {
+            keys = keys.timeout(timeout);
+        }
+        let mut last = Vec::new();
+        while let Some(page) = keys.next_entries().await? {
+            request.tally.add_listed(page.len());
+            let mut matches = Vec::new();
+            for listed in page {
+                // The keys of a partition key are adjacent, and may fill several pages.
+                let partition_key = listed.key.partition.into_vec();
+                if partition_key.starts_with(prefix) && partition_key != last {
+                    last.clone_from(&partition_key);
+                    matches.push(partition_key);
+                }
+            }
+            stream::iter(matches)
+                .map(Ok)
+                .try_for_each_concurrent(CONCURRENCY, |found| self.delete_within(found))
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn delete_within(&self, partition_key: Vec<u8>) -> Result<(), Error> {
+        let mut scan = self.scan(&partition_key);
+        let mut batch = Vec::new();
+        loop {
+            match scan.try_next().await {
+                Ok(Some(Entry { key, read })) => {
+                    let context = Some(read);
+                    batch.push(FoundKey { key, context });
+                }
+                Ok(None) => return self.delete(&batch).await,
+                Err(error) => match error.key().filter(|_| error.is_about_content()) {
+                    Some(key) => self.delete_unchecked(key).await?,
+                    None => return Err(error),
+                },
+            }
+            if batch.len() == KEYS_PER_BATCH {
+                self.delete(&batch).await?;
+                batch.clear();
+            }
+        }
+    }
+
+    fn scan(&self, partition_key: &[u8]) -> Scan<Entry<Context>> {
+        let request = self.request;
+        let context_of = |answer: ReadAnswer| Ok(answer.any()?.context().clone());
+        let scan = request.bucket.scan_of(partition_key, self.kind, context_of);
+        let mut scan = scan.scope(request.scope);
+        for range in &request.ranges {
+            scan = scan.range::<Vec<u8>>(range.clone());
+        }
+        for prefix in &request.prefixes {
+            scan = scan.prefix(prefix);
+        }
+        if let Some(r) = self.r {
+            scan = scan.r(r);
+        }
+        match request.timeout {
+            Some(timeout) => scan.timeout(timeout),
+            None => scan,
+        }
+    }
+
+    /// Deletes the unchanged keys of a batch.
+    async fn delete(&self, batch: &[FoundKey]) -> Result<(), Error> {
+        let mut parts = vec![batch];
+        while let Some(part) = parts.pop() {
+            let Err(error) = self.write(part).await else {
+                continue;
+            };
+            // An attempt in doubt may still delete a part of a changed key, so the job cannot
+            // report that key as kept.
+            let refusal = (error.outcome() == Outcome::NotApplied).then(|| error.kind());
+            match (refusal, part) {
+                (Some(ErrorKind::NotCurrent), [found]) => self.count_changed(&found.key).await?,
+                (Some(ErrorKind::TooLarge), [found]) => self.delete_unchecked(&found.key).await?,
+                (Some(ErrorKind::NotCurrent | ErrorKind::TooLarge), _) => {
+                    let (first, second) = part.split_at(part.len() / 2);
+                    parts.extend([second, first]);
+                }
+                _ => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes a key that no read can return, or whose delete a node must split into steps. Neither
+    /// can have a condition.
+    async fn delete_unchecked(&self, key: &Key) -> Result<(), Error> {
+        let (key, context) = (key.clone(), None);
+        self.write(&[FoundKey { key, context }]).await
+    }
+
+    /// Counts a key whose condition has failed, which a removal or an expiry causes too.
+    async fn count_changed(&self, key: &Key) -> Result<(), Error> {
+        let request = self.request;
+        let read = request.bucket.state(key, self.kind).scope(request.scope);
+        let is_gone = match read.with_options(self.r, request.timeout).await {
+            // A missing flag or sketch has a state too.
+            Ok(found) => {
+                !found.value().is_something()
+                    || found.context().fingerprint() == Some(wire::NOTHING_SHOWN)
+            }
+            Err(error) if error.is_about_content() => false,
+            Err(error) => return Err(error),
+        };
+        match is_gone {
+            true => request.tally.add_deleted(1),
+            false => request.tally.add_kept(key),
+        }
+        Ok(())
+    }
+
+    /// Deletes all of these keys, or none.
+    async fn write(&self, keys: &[FoundKey]) -> Result<(), Error> {
+        let request = self.request;
+        let Some(first) = keys.first() else {
+            return Ok(());
+        };
+        let batch = request.bucket.batch(&first.key.partition, |edits| {
+            for FoundKey { key, context } in keys {
+                let mut item = edits.key(&key.sort);
+                item.delete();
+                if let Some(context) = context {
+                    item.context(context).only_if_unchanged();
+                }
+            }
+        });
+        let mut batch = batch.scope(request.scope);
+        if let Some(w) = request.w {
+            batch = batch.w(w);
+        }
+        if let Some(durability) = request.durability {
+            batch = batch.durability(durability);
+        }
+        if let Some(timeout) = request.timeout {
+            batch = batch.timeout(timeout);
+        }
+        request.tally.begin_write();
+        let written = batch.await.map(drop);
+        match &written {
+            Ok(()) => request.tally.add_deleted(keys.len()),
+            Err(error) if error.outcome() == Outcome::NotApplied => request.tally.take_back_write(),
+            Err(_) => {}
+        }
+        written
+    }
+}
+
+/// Refuses a bucket whose keys cannot be deleted, even if the range is empty.
+fn check_kind(bucket: &BucketProperties) -> Result<(), Error> {
+    let (keys, advice) = match bucket.kind {
+        _ if bucket.is_strong() => ("strong keys", "delete them one at a time"),
+        Kind::GrowSet => ("grow-only sets", "only the whole bucket can be emptied"),
+        Kind::BoundedCounter => ("bounded counters", "only the whole bucket can be emptied"),
+        _ => return Ok(()),
+    };
+    let message = format!(
+        "bucket {} holds {keys}, which cannot be deleted by range; nothing was deleted: {advice}",
+        bucket.name
+    );
+    Err(Error::local(ErrorKind::WrongKind, message))
+}
+
+/// Returns the r that overlaps writes at the default w, if the default r is lower. Otherwise the
+/// job could miss an acknowledged key, and still succeed.
+fn overlapping_r(target: &KeyTarget, bucket: &BucketProperties) -> Option<u8> {
+    let profile = target.client.profile();
+    let owners = target.client.map().owners(&bucket.name, &target.key).len();
+    let owners = u8::try_from(owners).unwrap_or(bucket.n);
+    let w = profile.default_w().map_or(bucket.w, |w| w.min(bucket.w));
+    let r = owners.saturating_sub(w.saturating_sub(1));
+    (r > profile.default_r().unwrap_or(bucket.r)).then_some(r)
+}
+
+/// A node applies a batch at once, while its other writes wait.
+const KEYS_PER_BATCH: usize = 128;
+/// How many partition keys are deleted at a time. Each holds one page in memory.
+const CONCURRENCY: usize = 8;
+const EMPTY_PREFIX: &str = "an empty prefix matches every partition key; nothing was deleted: to \
+                            delete all keys, empty the bucket";
