@@ -222,6 +222,8 @@ pub const GROUPS: &[Group] = &[
             "get users ada",
             "mget users ada eve",
             "delete users ada",
+            "delete-range orders customer-7 --to 2026-01 --accept-data-loss",
+            "delete-range messages --key-prefix acme/ --accept-data-loss",
             "expire logins 3f9a 30min --extend",
             "persist logins 3f9a",
             "scan orders customer-7 --prefix 2026-11- --reverse --limit 10",

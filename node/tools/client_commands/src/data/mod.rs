@@ -8,6 +8,7 @@
 
 mod count;
 mod counter;
+mod delete_range;
 mod expire;
 mod field_change;
 mod find;
@@ -39,6 +40,7 @@ use super::connect::RequestOptions;
 use super::exit::Exit;
 use super::output::Output;
 use counter::CounterCommand;
+use delete_range::DeleteRangeOptions;
 use expire::ExpireCommand;
 use find::FindOptions;
 use flag::FlagCommand;
@@ -99,6 +101,14 @@ pub enum DataCommand {
     /// Exit code 0 even if nothing matches, and 1 if a map is too large to read. Cannot be used
     /// with --session or `--scope each`.
     Find(FindOptions),
+    /// Delete the keys of a partition key, a range of them, or all partition keys with a prefix.
+    ///
+    /// This cannot be undone, and is not atomic. A key that changes while the command runs stays
+    /// whole, and is printed as kept. After a failure, repeat the command: it deletes the rest, and
+    /// also what was written since. Not for strong keys, grow-only sets and bounded counters.
+    ///
+    /// Exit code 4 if a key was kept.
+    DeleteRange(DeleteRangeOptions),
 }
 
 /// What a data command runs with.
@@ -163,6 +173,7 @@ impl DataCommand {
             Self::Map(command) => command.run(env).await,
             Self::Scan(command) => command.run(env).await,
             Self::Find(options) => options.run(env).await,
+            Self::DeleteRange(options) => options.run(env).await,
         }
     }
 }

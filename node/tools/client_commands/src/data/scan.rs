@@ -158,7 +158,7 @@ pub(super) fn key_text(key: &Key) -> String {
     }
 }
 
-fn key_json(key: &Key) -> Value {
+pub(super) fn key_json(key: &Key) -> Value {
     json!({ "v": 1, "key": bytes_json(&key.partition), "sort": bytes_json(&key.sort) })
 }
 
