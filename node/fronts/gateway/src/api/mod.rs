@@ -9,6 +9,7 @@ mod batch;
 mod buckets;
 mod changes;
 mod conditions;
+mod delete_range;
 mod find;
 mod indexes;
 mod leases;
@@ -101,6 +102,7 @@ fn routes() -> (Router<Arc<Gateway>>, utoipa::openapi::OpenApi) {
         .routes(routes!(read::get_record))
         .routes(routes!(read::read_keys))
         .routes(routes!(batch::change_keys))
+        .routes(routes!(delete_range::delete_range))
         .routes(routes!(leases::get_holder, leases::acquire_lease))
         .routes(routes!(leases::renew_lease))
         .routes(routes!(leases::release_lease))
