@@ -107,8 +107,25 @@ impl Meter {
             anyhow::Ok(())
         };
         try_join_all((0..case.under_way).map(worker)).await?;
-        sleep(LATE_WORK).await;
         let units = (self.steps.get() - first) * case.units;
+        self.record(case, units, before).await
+    }
+
+    /// Runs a single step, for work that uses up its input. The step should outlast [`DURATION`].
+    pub async fn measure_once(
+        &mut self,
+        case: Case,
+        step: impl Future<Output = anyhow::Result<()>>,
+    ) -> anyhow::Result<()> {
+        // The writes of the input must not count.
+        sleep(DURATION).await;
+        let before = self.cpu_micros()?;
+        step.await.context(case.name)?;
+        self.record(case, case.units, before).await
+    }
+
+    async fn record(&mut self, case: Case, units: usize, before: u64) -> anyhow::Result<()> {
+        sleep(LATE_WORK).await;
         let micros = (self.cpu_micros()? - before) as f64 / units as f64;
         let costs = self.results.entry(case.name).or_insert(Costs {
             floor: case.floor,

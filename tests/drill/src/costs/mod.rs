@@ -5,6 +5,7 @@
 mod client;
 mod commands;
 mod data;
+mod deletes;
 mod front;
 mod gateway;
 mod meter;
@@ -34,6 +35,7 @@ pub async fn run(binary: &Path, directory: &Path, table: &Path) -> anyhow::Resul
     for round in 1..=ROUNDS {
         eprintln!("round {round} of {ROUNDS}");
         client::measure(&mut meter, &client).await?;
+        deletes::measure(&mut meter, &client).await?;
         gateway.measure(&mut meter).await?;
         front.measure(&mut meter).await?;
         commands::measure(&mut meter, &cluster).await?;
