@@ -101,10 +101,10 @@
 //!
 //! | | keys | guarantee |
 //! |---|---|---|
-//! | [`Bucket::batch`] | with one partition key | all or nothing |
+//! | [`Bucket::batch`], [`Within::batch`] | with one partition key | all or nothing |
 //! | [`Client::bulk`] | any | a result for each write |
 //! | [`Bucket::multi_get`] | any | a result for each read, as they arrive |
-//! | [`Bucket::scan`] and similar | with one partition key | ordered by sort key, in pages |
+//! | [`Bucket::scan`], [`Within::scan`] | with one partition key | ordered by sort key, in pages |
 //! | [`Documents::find`] | with a value in an indexed field | as consistent as a read, in pages |
 //! | [`Bucket::keys`] | all | every key that exists the whole time, in pages |
 //!
@@ -249,8 +249,8 @@ pub use answers::{
 pub use bucket::Contents;
 pub use bucket::documents::partition::live::*;
 pub use bucket::documents::{
-    Document, DocumentEdit, DocumentWrite, Documents, Find, Ignorable, Listing, Replace, Save,
-    Within, check_document_size,
+    Document, DocumentBatch, DocumentEdit, DocumentWrite, Documents, Find, Ignorable, Listing,
+    Replace, Save, Within, check_document_size,
 };
 pub use bucket::range_delete::{RangeDelete, RangeDeleted};
 pub use bucket::strong::{

@@ -226,7 +226,8 @@ impl Error {
     }
 
     /// The key whose content cannot be decoded or is too large. After such an error, a
-    /// [scan](crate::Scan) or a listing of documents continues with the next entry.
+    /// [scan](crate::Scan) or a listing of documents continues with the next entry. For a refused
+    /// [batch of documents](crate::DocumentBatch), this is the key that has caused the refusal.
     pub fn key(&self) -> Option<&Key> {
         self.details.key.as_ref()
     }

@@ -79,6 +79,14 @@ impl KeyTarget {
         }
     }
 
+    /// Returns another key of the bucket, in the same session and scope.
+    pub(crate) fn with_key(&self, key: Key) -> Self {
+        Self {
+            key,
+            ..self.clone()
+        }
+    }
+
     /// Returns a field of the map that this is.
     pub(crate) fn field(&self, name: impl AsRef<[u8]>) -> Self {
         let mut field = self.clone();

@@ -50,6 +50,19 @@ impl Batch {
         }
     }
 
+    /// Returns the batch of these changes, by sort key.
+    pub(crate) fn of_drafts(
+        target: KeyTarget,
+        items: Vec<(ByteBuf, Draft)>,
+        options: WriteOptions,
+    ) -> Self {
+        Self {
+            target,
+            edits: BatchEdits { items },
+            options,
+        }
+    }
+
     write_options!(options, target);
 
     sloppy_options!(options);

@@ -15,8 +15,8 @@ use crate::key_target::KeyTarget;
 use ring::NodeId;
 use wire::call::Access;
 use wire::{
-    Durability, Edit, Expiry, Key, Kind, Mutation, NOTHING_SHOWN, OperationEnding, OperationId,
-    Outcome, Pick, Request, Requirement, Response, WriteItem, WriteRequest,
+    Durability, Edit, Expiry, Key, Kind, LimitError, Mutation, NOTHING_SHOWN, OperationEnding,
+    OperationId, Outcome, Pick, Request, Requirement, Response, WriteItem, WriteRequest,
 };
 
 /// The changes of one key, before they are sent.
@@ -283,8 +283,26 @@ fn request(
         scope: target.scope,
         finished: None,
     };
-    request.check()?;
-    Ok(request)
+    match request.check() {
+        Ok(()) => Ok(request),
+        Err(error) => Err(with_culprit(target, request, error)),
+    }
+}
+
+/// Returns the error of a request that breaks a limit. If one key of a batch breaks that limit by
+/// itself, the error names the key.
+fn with_culprit(target: &KeyTarget, mut request: WriteRequest, error: LimitError) -> Error {
+    let items = std::mem::take(&mut request.items);
+    if items.len() > 1 {
+        for item in items {
+            let key = target.sibling(&item.sort);
+            request.items = vec![item];
+            if request.check() == Err(error) {
+                return Error::from(error).of_key(&key);
+            }
+        }
+    }
+    error.into()
 }
 
 /// Returns the kind of a bucket, after a refresh if this client does not know the bucket. If no

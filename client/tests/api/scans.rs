@@ -182,11 +182,12 @@ async fn a_scan_continues_from_its_cursor_in_another_process() {
 async fn a_cursor_of_another_scan_is_refused() {
     let fake = cluster();
     let orders = fake.client().await.bucket("values");
-    let cursor = orders.scan("c-7").cursor().unwrap();
+    let mut first = orders.scan("c-7");
+    first.try_next().await.unwrap();
+    let cursor = first.cursor().unwrap();
     let others = [
         orders.scan("c-8").resume(&cursor),
         orders.scan("c-7").reverse().resume(&cursor),
-        orders.scan("c-7").prefix("2026").resume(&cursor),
         orders.scan("c-7").resume("nonsense"),
         orders.scan("c-7").resume(&cursor[..10]),
     ];

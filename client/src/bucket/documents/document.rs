@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
 
+use super::change::Change;
 use super::mapping::{Difference, Mismatch, Reading, Rules, check_size, encode, read, reader};
 use super::save::Save;
 use super::warnings;
@@ -45,15 +46,27 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
     /// Writes the changes since the read, atomically. This consumes the document, so that no change
     /// is sent twice. [`Save`] says which concurrent changes make it fail.
     pub fn save(self) -> Save {
-        // The changed fields alone would be a document that nobody has written.
-        let must_exist = self.exists();
-        let mut save = self.into_save(Difference::guards_of_save).0;
-        save.require(must_exist.then_some(Requirement::Exists));
-        save
+        Save::new(self.target.clone(), self.into_saved_change())
     }
 
-    /// Returns the write of the changes, with the requirements that `guards` chooses for its edits.
-    pub(super) fn into_save(self, guards: Guards) -> (Save, T) {
+    /// Returns the change that [`save`](Self::save) writes.
+    pub(super) fn into_saved_change(self) -> Result<Change, Error> {
+        // The changed fields alone would be a document that nobody has written.
+        let must_exist = self.exists();
+        let mut change = self.into_change(Difference::guards_of_save).0?;
+        change.require(must_exist.then_some(Requirement::Exists));
+        Ok(change)
+    }
+
+    /// Returns the change that turns the document, as it was read, into exactly this value.
+    pub(super) fn replacement_by(&self, value: &T) -> Result<Change, Error> {
+        let wanted = encode(value).map_err(|it| it.into_error(&self.target, "saved"))?;
+        Change::of_replacement(&self.target, &self.stored, &wanted, reader::<T>())
+    }
+
+    /// Returns the change since the read, with the requirements that `guards` chooses for its
+    /// edits.
+    pub(super) fn into_change(self, guards: Guards) -> (Result<Change, Error>, T) {
         let context = self.context().clone();
         let Self {
             value,
@@ -72,10 +85,7 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
         });
         let (edits, difference) = match planned {
             Ok(planned) => planned,
-            Err(mismatch) => {
-                let error = mismatch.into_error(&target, "saved");
-                return (Save::new(target, Err(error), Some(context)), value);
-            }
+            Err(mismatch) => return (Err(mismatch.into_error(&target, "saved")), value),
         };
         warnings::check_edits::<T>(&target.client, &difference, &edits);
         let guards = guards(&difference, &edits);
@@ -86,10 +96,13 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
                 .filter(|fewer| check_size(&target, &difference.stored, fewer).is_ok())
                 .ok_or(error),
         };
-        let mut save = Save::new(target, edits, Some(context));
-        save.require(guards);
-        save.difference = Some(Arc::new(difference));
-        (save, value)
+        let change = edits.map(|edits| {
+            let mut change = Change::new(&target.key, edits, &context);
+            change.require(guards);
+            change.difference = Some(Arc::new(difference));
+            change
+        });
+        (change, value)
     }
 }
 
@@ -112,6 +125,10 @@ impl<T> Document<T> {
     /// Returns the remaining time to live at the read, if the document expires.
     pub fn ttl(&self) -> Option<Duration> {
         self.stored.ttl()
+    }
+
+    pub(super) fn target(&self) -> &KeyTarget {
+        &self.target
     }
 }
 

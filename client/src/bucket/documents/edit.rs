@@ -120,16 +120,17 @@ impl<'a, T: Serialize + DeserializeOwned + Send + 'static, O: 'a> IntoFuture
                 if let ControlFlow::Break(refusal) = (self.change)(&mut document) {
                     return Ok(refusal);
                 }
-                let (mut save, value) = document.into_save(Difference::guards_of_closure);
+                let (change, value) = document.into_change(Difference::guards_of_closure);
+                let mut change = change?;
                 if self.is_conditional {
-                    save = save.only_if_unchanged();
+                    change = change.only_if_unchanged();
                 }
-                save.require(self.must_exist.then_some(Requirement::Exists));
-                if save.is_guarded() && rounds.would_jump_queue() {
+                change.require(self.must_exist.then_some(Requirement::Exists));
+                if change.is_guarded() && rounds.would_jump_queue() {
                     rounds.take_turn().await?;
                     continue;
                 }
-                match rounds.write(save).await {
+                match rounds.write(change).await {
                     Ok(_) => return Ok((self.finish)(value)),
                     Err(error) if is_unknown_guard(&error) && !self.is_conditional => {
                         self.is_conditional = true;

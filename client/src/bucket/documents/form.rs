@@ -8,9 +8,9 @@
 
 use std::time::Duration;
 
+use super::change::Change;
 use super::mapping::{Difference, check_size};
 use super::rounds::Rounds;
-use super::save::Save;
 use crate::answers::{ReadAnswer, Written};
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
@@ -46,9 +46,9 @@ impl Form<'_> {
         requirements.extend(too_large.is_some().then_some(NEVER_MET));
         let (target, context) = (self.target, self.context.clone());
         let save = |edits: &[Edit]| {
-            let mut save = Save::new(target.clone(), Ok(edits.to_vec()), Some(context.clone()));
-            save.requirements.clone_from(&requirements);
-            save
+            let mut change = Change::new(&target.key, edits.to_vec(), &context);
+            change.requirements.clone_from(&requirements);
+            change
         };
         let result = async {
             if fitted.respelled.is_none() || self.options.operation.is_none() {
@@ -70,7 +70,7 @@ impl Form<'_> {
     }
 
     /// Returns the result of an earlier submission that has met no other spelling. Writes nothing.
-    async fn find_earlier(&mut self, mut plain: Save) -> Result<Option<Written>, Error> {
+    async fn find_earlier(&mut self, mut plain: Change) -> Result<Option<Written>, Error> {
         plain.requirements = vec![Requirement::Exists, NEVER_MET];
         match self.rounds.write(plain).await {
             Ok(written) => Ok(Some(written)),
@@ -79,7 +79,7 @@ impl Form<'_> {
         }
     }
 
-    async fn claim_and_write(&mut self, claim: Save, save: Save) -> Result<Written, Error> {
+    async fn claim_and_write(&mut self, claim: Change, save: Change) -> Result<Written, Error> {
         let of_claim = WriteOptions {
             ttl: Ttl::Default,
             element_ttl: None,

@@ -1,6 +1,7 @@
 //! Documents: serde structs that are stored as maps, and so merge field by field.
 
 mod attempts;
+mod change;
 mod document;
 mod edit;
 mod find;
@@ -39,7 +40,7 @@ pub use edit::{DocumentEdit, Ignorable};
 pub use find::Find;
 pub use listing::Listing;
 pub use mapping::check_document_size;
-pub use partition::Within;
+pub use partition::{DocumentBatch, Within};
 pub use replace::Replace;
 pub use save::Save;
 pub use write::DocumentWrite;
@@ -172,7 +173,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
         mapping::decode(map).map_err(|mismatch| mismatch.into_error_about("the map", "read"))
     }
 
-    /// Reads the documents with this partition key, in order of their sort keys.
+    /// Reads the documents with this partition key, in order of their sort keys. This is the scan
+    /// that [`Within::scan`] returns.
     pub fn scan(&self, partition_key: impl AsRef<[u8]>) -> Scan<Entry<Document<T>>> {
         self.bucket
             .scan_of(partition_key, Kind::Map, Document::new)
@@ -289,9 +291,10 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
         DocumentEdit::new(self.bucket.target(key), Box::new(change), Ok).only_if_unchanged()
     }
 
-    /// Returns the write of a failed save or edit, with its operation id and options. The change
-    /// counts once, however often you resend it within 15 minutes. Returns `None` if the error came
-    /// before the write, in which case a new edit is safe.
+    /// Returns the write of a failed save, edit or [batch](DocumentBatch), with its operation id
+    /// and options. The change counts once, however often you resend it within 15 minutes. Returns
+    /// `None` if the error came before the write, in which case a new edit is safe. The result of a
+    /// resent batch has the context of the batch's lowest sort key.
     ///
     /// Once the owners that have left an attempt unanswered are back, the resent write succeeds, or
     /// fails as [`NotApplied`](crate::Outcome::NotApplied). A new edit is then safe too.
@@ -299,8 +302,12 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
         error.attachment().map(Save::duplicate)
     }
 
-    /// Deletes a document. With the [context](Document::context) of a read, the delete removes only
-    /// what that read has seen.
+    /// Deletes one document, and succeeds also if the key has none. With the
+    /// [context](Document::context) of a read, the delete removes only what that read has seen.
+    ///
+    /// A partition key alone names the document with the empty sort key. So
+    /// `delete("acme/general")` leaves the messages of that channel: use [`Within::delete_all`] or
+    /// [`Within::delete_range`] for those.
     pub fn delete(&self, key: impl Into<Key>) -> Write<Plain> {
         self.bucket.map(key).clear()
     }

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::mapping::{Fields, Mismatch, Reader, check_size, replacement};
+use super::change::Change;
+use super::mapping::{Fields, Mismatch, Reader};
 use super::rounds::Rounds;
-use super::save::Save;
 use crate::answers::{ReadAnswer, Written};
 use crate::error::Error;
 use crate::key_target::{KeyTarget, OperationFuture};
@@ -40,16 +40,13 @@ impl IntoFuture for Replace {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let target = &self.target;
-            let unsavable = |mismatch: Mismatch| mismatch.into_error(target, "saved");
-            let wanted = self.wanted.map_err(unsavable)?;
+            let wanted = self.wanted.map_err(|it| it.into_error(target, "saved"))?;
             let mut rounds = Rounds::new(target, &self.options);
             rounds.take_turn().await?;
             loop {
                 let stored = rounds.read(None, ReadAnswer::map).await?;
-                let edits = replacement(stored.value(), &wanted, self.read).map_err(unsavable)?;
-                check_size(target, stored.value(), &edits)?;
-                let save = Save::new(target.clone(), Ok(edits), Some(stored.context().clone()));
-                match rounds.write(save.only_if_unchanged()).await {
+                let change = Change::of_replacement(target, &stored, &wanted, self.read)?;
+                match rounds.write(change).await {
                     Ok(written) => return Ok(written),
                     Err(error) => rounds.handle_failure(error).await?,
                 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::change::Change;
 use super::save::Save;
 use crate::answers::{ReadAnswer, Written};
 use crate::call::Turn;
@@ -61,15 +62,16 @@ impl<'a> Rounds<'a> {
         Query::of_document(self.target, finish).with_options(r, Some(self.time_left()))
     }
 
-    pub(super) async fn write(&mut self, save: Save) -> Result<Written, Error> {
-        self.write_with(self.options.clone(), save).await
+    pub(super) async fn write(&mut self, change: Change) -> Result<Written, Error> {
+        self.write_with(self.options.clone(), change).await
     }
 
     pub(super) async fn write_with(
         &mut self,
         options: WriteOptions,
-        mut save: Save,
+        change: Change,
     ) -> Result<Written, Error> {
+        let mut save = Save::new(self.target.clone(), Ok(change));
         save.options = options;
         let time_left = self.time_left();
         // The wait for an owner that is down must not hold up the other writes of the key.

@@ -1,24 +1,20 @@
-//! The write of a document's changes.
+//! The write of a document's changes, or of those of a batch of documents.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
+
 use super::attempts::Attempts;
-use super::mapping::Difference;
-use super::refusals::{already_exists, not_found, unsettled};
-use crate::answers::{ReadAnswer, Written};
-use crate::context::Context;
+use super::change::Change;
+use super::refusals::{explained, unsettled};
+use crate::answers::{Batched, ReadAnswer, Written};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, OperationFuture};
-use crate::operations::{
-    Draft, Plain, Query, Ttl, Write, WriteOptions, quorum_and_ttl_options, ttl_ms,
-};
+use crate::operations::{Batch, Draft, Query, Ttl, WriteOptions, quorum_and_ttl_options, ttl_ms};
 use ring::NodeId;
-use wire::{
-    Edit, Expiry, FailureCode, MAX_REQUIREMENTS, Outcome, Requirement, Withdrawal, WithdrawalStep,
-    no_change,
-};
+use wire::{Edit, Expiry, Key, Outcome, Withdrawal, WithdrawalStep};
 
 /// The changes to a [`Document`](super::Document), which are sent when awaited. After an error,
 /// [`resend`](super::Documents::resend) returns the same write.
@@ -34,58 +30,39 @@ use wire::{
 #[must_use = "nothing is saved until this is awaited"]
 pub struct Save {
     target: KeyTarget,
-    edits: Result<Vec<Edit>, Error>,
-    /// `None` for a creation.
-    context: Option<Context>,
-    pub(super) requirements: Vec<Requirement>,
-    /// The source of the edits, in case their defaults do not fit into one write.
-    pub(super) difference: Option<Arc<Difference>>,
+    /// The changes of keys with the target's partition key.
+    changes: Result<Vec<Change>, Error>,
     pub(super) options: WriteOptions,
-    is_conditional: bool,
     attempts: Attempts,
 }
 
 impl Save {
-    pub(super) fn new(
+    pub(super) fn new(target: KeyTarget, change: Result<Change, Error>) -> Self {
+        let options = WriteOptions::new(target.client.profile());
+        Self::of_batch(target, change.map(|change| vec![change]), options)
+    }
+
+    pub(super) fn of_batch(
         target: KeyTarget,
-        edits: Result<Vec<Edit>, Error>,
-        context: Option<Context>,
+        changes: Result<Vec<Change>, Error>,
+        options: WriteOptions,
     ) -> Self {
         Self {
-            options: WriteOptions::new(target.client.profile()),
             target,
-            edits,
-            is_conditional: context.is_none(),
-            context,
-            requirements: Vec::new(),
-            difference: None,
+            changes,
+            options,
             attempts: Attempts::default(),
         }
     }
 
     quorum_and_ttl_options!(options, target);
 
-    /// Saves only if the document is as it was read: see [`Write::only_if_unchanged`].
+    /// Saves only if the document is as it was read: see
+    /// [`Write::only_if_unchanged`](crate::Write::only_if_unchanged).
     pub fn only_if_unchanged(mut self) -> Self {
-        self.is_conditional = true;
-        self.requirements.clear();
+        let conditional = |all: Vec<Change>| all.into_iter().map(Change::only_if_unchanged);
+        self.changes = self.changes.map(|all| conditional(all).collect());
         self
-    }
-
-    /// Adds guards. The condition on the whole document implies them all, and takes their place if
-    /// they are too many.
-    pub(super) fn require(&mut self, guards: impl IntoIterator<Item = Requirement>) {
-        self.requirements.extend(guards);
-        self.is_conditional |= self.requirements.len() > MAX_REQUIREMENTS;
-        if self.is_conditional {
-            self.requirements.clear();
-        }
-    }
-
-    /// Returns whether a concurrent change of a field can fail this save.
-    pub(super) fn is_guarded(&self) -> bool {
-        let is_guard = |requirement: &Requirement| *requirement != Requirement::Exists;
-        self.is_conditional || self.requirements.iter().any(is_guard)
     }
 
     /// Not `Clone`: before the first attempt there is no operation id, so two copies would both
@@ -93,24 +70,33 @@ impl Save {
     pub(super) fn duplicate(&self) -> Self {
         Self {
             target: self.target.clone(),
-            edits: self.edits.clone(),
-            context: self.context.clone(),
+            changes: self.changes.clone(),
             options: self.options.clone(),
-            requirements: self.requirements.clone(),
-            difference: self.difference.clone(),
             attempts: self.attempts.clone(),
-            ..*self
+        }
+    }
+
+    /// Works like [`run_batch`](Self::run_batch), and keeps the context of the lowest sort key.
+    pub(super) async fn run(
+        self,
+        time_left: Option<Duration>,
+        on_doubt: impl FnOnce(),
+    ) -> Result<Written, Error> {
+        let Batched { contexts, info } = self.run_batch(time_left, on_doubt).await?;
+        match contexts.into_values().next() {
+            Some(context) => Ok(Written { context, info }),
+            None => Err(Error::unexpected(info.node, Outcome::MaybeApplied)),
         }
     }
 
     /// `time_left` replaces the timeout for this attempt, but not for a resent write. `on_doubt`
     /// runs before the save waits for an owner that has not answered.
-    pub(super) async fn run(
+    pub(super) async fn run_batch(
         mut self,
         time_left: Option<Duration>,
         on_doubt: impl FnOnce(),
-    ) -> Result<Written, Error> {
-        self.edits.as_ref().map_err(Error::clone)?;
+    ) -> Result<Batched, Error> {
+        self.changes.as_ref().map_err(Error::clone)?;
         let client = Arc::clone(&self.target.client);
         let timeout = time_left
             .or(self.options.timeout)
@@ -123,23 +109,24 @@ impl Save {
                 Ok(written) => return Ok(written),
                 Err(error) => match self.attempts.withdrawal() {
                     Some(begun) => begun,
-                    None => return Err(self.report(error)),
+                    None => return Err(self.report(error, deadline).await),
                 },
             },
         };
         on_doubt();
-        let settled = Box::pin(self.withdraw(refusal, withdrawal, deadline)).await;
-        settled.map_err(|error| self.report(error))
+        match Box::pin(self.withdraw(refusal, withdrawal, deadline)).await {
+            Ok(written) => Ok(written),
+            Err(error) => Err(self.report(error, deadline).await),
+        }
     }
 
     /// Sends the save like any write, and records what a resent copy must know.
-    async fn send_to_owners(&mut self, deadline: Duration) -> Result<Written, Error> {
+    async fn send_to_owners(&mut self, deadline: Duration) -> Result<Batched, Error> {
         let began = self.target.client.clock().uptime();
         let mut result = self.send(None, deadline).await;
         if let Err(error) = &result
-            && let Some(fewer) = self.with_fewer_defaults(error)
+            && self.drop_defaults(error)
         {
-            self.edits = Ok(fewer);
             result = self.send(None, deadline).await;
         }
         result.map_err(|error| {
@@ -159,7 +146,10 @@ impl Save {
         refusal: Error,
         mut withdrawal: Withdrawal,
         deadline: Duration,
-    ) -> Result<Written, Error> {
+    ) -> Result<Batched, Error> {
+        // A node knows an operation by its id alone, so any key of a batch will do.
+        let first = self.changes.iter().flatten().next();
+        let key = first.map_or(&self.target.key, |change| &change.key);
         loop {
             let node = match withdrawal.step() {
                 WithdrawalStep::Withdraw(node) => node,
@@ -177,8 +167,8 @@ impl Save {
                 ..self.options_until(Some(node), deadline)
             };
             let draft = Draft::new(vec![Withdrawal::edit()]);
-            let write = Write::<Plain>::of_draft(self.target.clone(), draft);
-            match write.with_options(options).await {
+            let drafts = vec![(key.sort.clone(), draft)];
+            match Batch::of_drafts(self.target.clone(), drafts, options).await {
                 Ok(_) => withdrawal.handle_withdrawn(node),
                 Err(error) if error.kind() == ErrorKind::BadOperation => {
                     withdrawal.handle_used_id(node);
@@ -189,14 +179,11 @@ impl Save {
     }
 
     /// Names a refusal in the terms of documents, and attaches this save for resending.
-    fn report(self, error: Error) -> Error {
-        let error = if error.code() == Some(&FailureCode::KEY_MISSING) {
-            error.reworded_as(not_found(&self.target))
-        } else if error.kind() == ErrorKind::NotCurrent && self.context.is_none() {
-            error.reworded_as(already_exists(&self.target))
-        } else {
-            error
-        };
+    async fn report(self, mut error: Error, deadline: Duration) -> Error {
+        if let (ErrorKind::NotCurrent, Ok(changes)) = (error.kind(), &self.changes) {
+            let time_left = deadline.saturating_sub(self.target.client.clock().uptime());
+            error = Box::pin(explained(&self.target, changes, error, time_left)).await;
+        }
         // Without its id, a write that may have been applied must not be sent again.
         if self.options.operation.is_some() {
             error.with_attachment(Arc::new(self))
@@ -205,16 +192,17 @@ impl Save {
         }
     }
 
-    /// Returns other edits to try, if this write has broken a limit and was never applied. The
-    /// limit on rows is a setting of the nodes, so the client cannot check it in advance.
-    fn with_fewer_defaults(&self, error: &Error) -> Option<Vec<Edit>> {
+    /// Returns whether there are other edits to try, because this write has broken a limit and was
+    /// never applied. The limit on rows is a setting of the nodes, so the client cannot check it in
+    /// advance.
+    fn drop_defaults(&mut self, error: &Error) -> bool {
         let is_refused = matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::BadRequest)
             && error.outcome() == Outcome::NotApplied
             && self.attempts.first_try().is_none();
-        self.difference
-            .as_ref()
-            .filter(|_| is_refused)?
-            .with_fewer_defaults(self.edits.as_ref().ok()?)
+        let changes = self.changes.iter_mut().flatten().filter(|_| is_refused);
+        changes.fold(false, |has_fewer, change| {
+            change.drop_defaults() | has_fewer
+        })
     }
 
     /// Returns the options of a call that begins now, to one node or to the owners.
@@ -232,43 +220,34 @@ impl Save {
         }
     }
 
-    async fn send(&self, node: Option<NodeId>, deadline: Duration) -> Result<Written, Error> {
-        let mut edits = self.edits.clone()?;
-        if edits.is_empty() {
-            self.confirm(deadline).await?;
-            // Conditions and expiry need a write, even if nothing changes.
-            edits.push(no_change(b"unchanged"));
-        }
+    async fn send(&self, node: Option<NodeId>, deadline: Duration) -> Result<Batched, Error> {
+        let changes = self.changes.as_ref().map_err(Error::clone)?;
+        let unchanged = changes.iter().filter(|change| change.edits.is_empty());
+        let confirmations = unchanged.map(|change| self.confirm(&change.key, deadline));
+        let confirmations = Vec::from_iter(confirmations);
+        try_join_all(confirmations).await?;
         let mut options = self.options_until(node, deadline);
+        let mut expiry = None;
         if let Ttl::Set(ttl) = options.ttl {
             // Without key expiry, a plain time to live would expire only the changed fields. Nodes
             // refuse this explicit form there.
-            edits.push(Edit::of_expiry(Expiry::After(ttl_ms(ttl)?)));
+            expiry = Some(Edit::of_expiry(Expiry::After(ttl_ms(ttl)?)));
             options.ttl = Ttl::Default;
         }
-        let draft = Draft {
-            context: self.context.clone(),
-            requirements: self.requirements.clone(),
-            ..Draft::new(edits)
-        };
-        let write = Write::<Plain>::of_draft(self.target.clone(), draft).with_options(options);
-        if self.is_conditional {
-            write.only_if_unchanged()
-        } else {
-            write
-        }
-        .await
+        let draft = |change: &Change| (change.key.sort.clone(), change.to_draft(expiry.as_ref()));
+        let drafts = changes.iter().map(draft).collect();
+        Batch::of_drafts(self.target.clone(), drafts, options).await
     }
 
     /// Brings w owners to the state that was read, which perhaps only one owner has.
-    async fn confirm(&self, deadline: Duration) -> Result<(), Error> {
+    async fn confirm(&self, key: &Key, deadline: Duration) -> Result<(), Error> {
         let KeyTarget { client, bucket, .. } = &self.target;
         let map = client.map();
         let (n, usual_w) = map.bucket(bucket).map_or((0, 1), |it| (it.n, it.w));
         let w = self.options.w.unwrap_or(usual_w);
         // A monotonic read needs a majority, which a write with w = 1 must not wait for.
         if w > 1 || n == 1 {
-            Query::of_document(&self.target, ReadAnswer::any)
+            Query::of_document(&self.target.with_key(key.clone()), ReadAnswer::any)
                 .confirming(self.options.durability)
                 .r(w)
                 .timeout(deadline.saturating_sub(client.clock().uptime()))

@@ -6,12 +6,12 @@ use std::fmt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::change::Change;
 use super::form::Form;
-use super::mapping::{Difference, Mismatch, Rules, check_size, encode, reader, replacement};
+use super::mapping::{Difference, Rules, encode, reader};
 use super::rounds::Rounds;
-use super::save::Save;
 use super::warnings;
-use crate::answers::{MapState, Written};
+use crate::answers::Written;
 use crate::context::Context;
 use crate::error::Error;
 use crate::key_target::{KeyTarget, OperationFuture};
@@ -23,12 +23,12 @@ use wire::Edit;
 #[must_use = "nothing is written until this is awaited"]
 pub struct DocumentWrite {
     target: KeyTarget,
-    plan: Result<Plan, Mismatch>,
+    plan: Result<Plan, Error>,
     options: WriteOptions,
 }
 
 enum Plan {
-    Creation(Vec<Edit>),
+    Creation(Change),
     Form(Vec<Edit>, Box<Difference>, Context),
 }
 
@@ -37,14 +37,8 @@ impl DocumentWrite {
         target: KeyTarget,
         value: &T,
     ) -> Self {
-        let plan = encode(value).and_then(|fields| {
-            let edits = replacement(&MapState::default(), &fields, reader::<T>())?;
-            if edits.is_empty() {
-                return Err(Mismatch::new(NOTHING_TO_STORE));
-            }
-            Ok(Plan::Creation(edits))
-        });
-        Self::new(target, plan)
+        let change = Change::of_creation(&target, encode(value), reader::<T>());
+        Self::new(target, change.map(Plan::Creation))
     }
 
     pub(super) fn of_form<T: Serialize + DeserializeOwned>(
@@ -59,10 +53,11 @@ impl DocumentWrite {
             warnings::check_edits::<T>(&target.client, &difference, &edits);
             Ok(Plan::Form(edits, Box::new(difference), context))
         });
+        let plan = plan.map_err(|mismatch| mismatch.into_error(&target, "saved"));
         Self::new(target, plan)
     }
 
-    fn new(target: KeyTarget, plan: Result<Plan, Mismatch>) -> Self {
+    fn new(target: KeyTarget, plan: Result<Plan, Error>) -> Self {
         Self {
             options: WriteOptions::new(target.client.profile()),
             target,
@@ -75,15 +70,9 @@ impl DocumentWrite {
     async fn run(self) -> Result<Written, Error> {
         let target = &self.target;
         let mut rounds = Rounds::new(target, &self.options);
-        let (edits, difference, context) = match self.plan {
-            Err(mismatch) => return Err(mismatch.into_error(target, "saved")),
-            Ok(Plan::Creation(edits)) => {
-                check_size(target, &MapState::default(), &edits)?;
-                return rounds
-                    .write(Save::new(target.clone(), Ok(edits), None))
-                    .await;
-            }
-            Ok(Plan::Form(edits, difference, context)) => (edits, difference, context),
+        let (edits, difference, context) = match self.plan? {
+            Plan::Creation(change) => return rounds.write(change).await,
+            Plan::Form(edits, difference, context) => (edits, difference, context),
         };
         let mut form = Form {
             target,
@@ -112,6 +101,3 @@ impl fmt::Debug for DocumentWrite {
             .finish_non_exhaustive()
     }
 }
-
-const NOTHING_TO_STORE: &str =
-    "all fields are empty, so the document would not exist; give it a value, or use `edit` later";

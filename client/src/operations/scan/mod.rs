@@ -5,11 +5,12 @@
 //! a [`cursor`]:
 //!
 //! ```text
-//!   0                         at the beginning
+//!   0                         at the beginning; an empty text says the same
 //!   1 | sort key or element   after this entry
 //!   2 | cursor of the node    where the node's page ended
 //! ```
 
+mod pages;
 mod sources;
 
 use std::collections::VecDeque;
@@ -31,7 +32,8 @@ use ring::NodeId;
 use wire::{Key, Kind, Page, Request, Response};
 
 /// A range of something ordered, read page by page. Choose the range, then call
-/// [`try_next`](Scan::try_next) until it returns `None`.
+/// [`try_next`](Scan::try_next) until it returns `None`. A scan of keys also has
+/// [`next_page`](Scan::next_page) and [`count`](Scan::count).
 ///
 /// ```no_run
 /// # async fn run(orders: starling::Bucket) -> Result<(), starling::Error> {
@@ -49,7 +51,7 @@ use wire::{Key, Kind, Page, Request, Response};
 ///
 /// An entry that cannot be decoded or is too large gives an error with a [key](Error::key). The
 /// next call continues behind that entry.
-#[must_use = "nothing is read until `try_next` is called"]
+#[must_use = "nothing is read until `try_next` or `next_page` is called"]
 pub struct Scan<T> {
     target: KeyTarget,
     page: Page,
@@ -192,9 +194,9 @@ impl<T> Scan<T> {
 
     read_options!(target.scope);
 
-    /// Continues a scan of the same range from its [`cursor`](Scan::cursor). No cursor leads
-    /// outside of the range. An invalid cursor is reported by the first
-    /// [`try_next`](Scan::try_next).
+    /// Continues from a [`cursor`](Scan::cursor) of the same key and direction. The range may
+    /// differ, and no cursor leads outside of it. An empty cursor stands for the beginning. The
+    /// first read reports an invalid cursor.
     pub fn resume(mut self, cursor: &str) -> Self {
         self.resume = Some(cursor.to_owned());
         self
@@ -207,12 +209,12 @@ impl<T> Scan<T> {
         }
         let (tag, bytes) = match &self.position {
             ScanPosition::End => return None,
-            ScanPosition::Start => (START, &[][..]),
+            ScanPosition::Start => return Some(String::new()),
             ScanPosition::After(last) => (AFTER, &last[..]),
             ScanPosition::AtCursor(cursor) => (AT_CURSOR, &cursor[..]),
         };
         let position = [tag].into_iter().chain(bytes.iter().copied());
-        Some(cursor::encode(self.binding(), position))
+        Some(cursor::encode(self.binding([None, None]), position))
     }
 
     /// Returns the next entry, or `None` at the end or at the [`limit`](Scan::limit). If the future
@@ -226,34 +228,8 @@ impl<T> Scan<T> {
         if self.left == Some(0) {
             return Ok(None);
         }
-        loop {
-            if let Some((last, item)) = self.buffer.pop_front() {
-                self.left = self.left.map(|left| left.saturating_sub(1));
-                self.position = if self.buffer.is_empty() {
-                    self.next_page.clone()
-                } else {
-                    ScanPosition::After(last)
-                };
-                return item.map(Some);
-            }
-            if self.position == ScanPosition::End {
-                return Ok(None);
-            }
-            let (items, next) = self.fetch().await?;
-            // Expired and deleted rows count towards a page's limit until they are swept.
-            let limit = self.page_limit();
-            let is_sparse = 2 * items.len() < limit as usize;
-            self.stride = if is_sparse {
-                limit.saturating_mul(4).min(DEFAULT_PAGE)
-            } else {
-                0
-            };
-            self.next_page = next.map_or(ScanPosition::End, ScanPosition::AtCursor);
-            self.buffer = items.into();
-            if self.buffer.is_empty() {
-                self.position = self.next_page.clone();
-            }
-        }
+        self.fill(1, self.page.limit).await?;
+        self.pop().map(|(_, item)| item).transpose()
     }
 
     /// Collects all remaining entries in memory.
@@ -268,20 +244,48 @@ impl<T> Scan<T> {
         Ok(all)
     }
 
-    fn page_limit(&self) -> u32 {
-        let left = self.left.and_then(|left| u32::try_from(left).ok());
-        self.page
-            .limit
-            .min(left.unwrap_or(u32::MAX))
-            .max(self.stride)
+    /// Reads until the buffer has `wanted` entries, or all that are left. Each request asks for
+    /// enough entries to bring the buffer to `most`.
+    async fn fill(&mut self, wanted: usize, most: u32) -> Result<(), Error> {
+        while self.buffer.len() < wanted && self.next_page != ScanPosition::End {
+            let most = (most as usize).min(self.left.unwrap_or(usize::MAX));
+            let room = most.saturating_sub(self.buffer.len());
+            let limit = u32::try_from(room).unwrap_or(u32::MAX).max(self.stride);
+            let (items, next) = self.fetch(limit).await?;
+            // Expired and deleted rows count towards a page's limit until they are swept.
+            let is_sparse = 2 * items.len() < limit as usize;
+            self.stride = if is_sparse {
+                limit.saturating_mul(4).min(DEFAULT_PAGE)
+            } else {
+                0
+            };
+            self.next_page = next.map_or(ScanPosition::End, ScanPosition::AtCursor);
+            self.buffer.extend(items);
+            if self.buffer.is_empty() {
+                self.position = self.next_page.clone();
+            }
+        }
+        Ok(())
     }
 
-    async fn fetch(&self) -> Result<PageEntries<T>, Error> {
+    fn pop(&mut self) -> Option<PageEntry<T>> {
+        let (sort, item) = self.buffer.pop_front()?;
+        self.left = self.left.map(|left| left.saturating_sub(1));
+        self.position = if self.buffer.is_empty() {
+            self.next_page.clone()
+        } else {
+            ScanPosition::After(sort.clone())
+        };
+        Some((sort, item))
+    }
+
+    /// Reads the entries that follow the buffered ones.
+    async fn fetch(&self, limit: u32) -> Result<PageEntries<T>, Error> {
         self.target.key.check()?;
         wire::check_path(&self.target.path)?;
         let mut page = self.page.clone();
-        page.limit = self.page_limit();
-        match &self.position {
+        page.limit = limit;
+        match &self.next_page {
             ScanPosition::AtCursor(cursor) => page.cursor = Some(cursor.clone()),
             ScanPosition::After(last) if page.reverse => {
                 narrow(&mut page, None, Some(ByteBuf::from(&last[..])));
@@ -308,10 +312,7 @@ impl<T> Scan<T> {
         key: Key,
         (kind, to_entry): &KeyReader<T>,
     ) -> Result<PageEntries<T>, Error> {
-        let target = KeyTarget {
-            key: key.clone(),
-            ..self.target.clone()
-        };
+        let target = self.target.with_key(key.clone());
         let query = if self.may_take_slices {
             Query::of_document(&target, Ok)
         } else {
@@ -335,25 +336,33 @@ impl<T> Scan<T> {
         let Some(cursor) = &self.resume else {
             return Ok(());
         };
-        let position = cursor::decode(cursor, self.binding())?;
-        self.position = match position.split_first() {
-            Some((&START, _)) => ScanPosition::Start,
-            Some((&AFTER, last)) => ScanPosition::After(Bytes::copy_from_slice(last)),
-            Some((&AT_CURSOR, cursor)) => ScanPosition::AtCursor(ByteBuf::from(cursor)),
-            _ => return Err(cursor::damaged()),
-        };
+        self.position = self.position_of(cursor)?;
+        self.next_page = self.position.clone();
+        self.buffer.clear();
         self.resume = None;
         Ok(())
     }
 
-    /// Returns a hash of the key, field, range and direction, to which a cursor belongs.
-    fn binding(&self) -> u64 {
+    fn position_of(&self, cursor: &str) -> Result<ScanPosition, Error> {
+        if cursor.is_empty() {
+            return Ok(ScanPosition::Start);
+        }
+        // A program may have stored a cursor of 0.6.0, which is bound to its range too.
+        let range = [self.page.from.as_ref(), self.page.to.as_ref()];
+        let position = cursor::decode(cursor, self.binding([None, None]))
+            .or_else(|_| cursor::decode(cursor, self.binding(range)))?;
+        match position.split_first() {
+            Some((&START, _)) => Ok(ScanPosition::Start),
+            Some((&AFTER, last)) => Ok(ScanPosition::After(Bytes::copy_from_slice(last))),
+            Some((&AT_CURSOR, cursor)) => Ok(ScanPosition::AtCursor(ByteBuf::from(cursor))),
+            _ => Err(cursor::damaged()),
+        }
+    }
+
+    /// Returns a hash of the key, the field, the direction and a range, to which a cursor belongs.
+    fn binding(&self, range: [Option<&ByteBuf>; 2]) -> u64 {
         let mut more = vec![u8::from(self.page.reverse)];
-        let ends = [&self.page.from, &self.page.to].into_iter();
-        for part in ends
-            .map(Option::as_ref)
-            .chain(self.target.path.iter().map(Some))
-        {
+        for part in range.into_iter().chain(self.target.path.iter().map(Some)) {
             let size = part.map_or(u64::MAX, |part| part.len() as u64);
             more.extend(size.to_be_bytes());
             more.extend(part.into_iter().flat_map(|part| part.iter()));

@@ -20,6 +20,19 @@ impl Difference {
             .collect()
     }
 
+    /// Returns whether a node refuses the save of these edits while the document is as `now`: a
+    /// guard fails, or the save removes a counter that has changed.
+    pub(crate) fn is_outdated(&self, edits: &[Edit], now: &MapState) -> bool {
+        let fails = |guard: &Requirement| match guard {
+            Requirement::Register(path, hash) => hash_at(now, path) != *hash,
+            _ => false,
+        };
+        let removes_changed_counter = |edit: &Edit| {
+            edit.mutation == Mutation::Delete && has_changed_counter(&self.stored, now, &edit.path)
+        };
+        self.guards_of_save(edits).iter().any(fails) || edits.iter().any(removes_changed_counter)
+    }
+
     /// Returns the guards of a closure, which can run again: for each register that the closure has
     /// assigned or removed, and for each counter that it has taken to zero.
     pub(crate) fn guards_of_closure(&self, edits: &[Edit]) -> Vec<Requirement> {
@@ -82,6 +95,19 @@ fn guard_registers_in(stored: &MapState, path: &Path, guards: &mut Vec<Requireme
             guard_registers_in(stored, &inner, guards);
         }
     }
+}
+
+/// Returns whether a counter at or below a stored path has another value than was read.
+fn has_changed_counter(read: &MapState, now: &MapState, path: &Path) -> bool {
+    if let Some(FieldState::Map(map)) = read.at(path, Kind::Map) {
+        let inner = |name: &[u8]| [&path[..], &[name.to_vec().into()]].concat();
+        let mut names = map.names();
+        if names.any(|name| has_changed_counter(read, now, &inner(name))) {
+            return true;
+        }
+    }
+    let counters = (read.at(path, Kind::Counter), now.at(path, Kind::Counter));
+    matches!(counters, (Some(read), Some(now)) if read != now)
 }
 
 pub(super) fn hash_at(map: &MapState, path: &Path) -> Option<u64> {

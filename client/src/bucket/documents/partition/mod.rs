@@ -1,5 +1,6 @@
 //! The handle for the documents of one partition key.
 
+mod batch;
 mod delete_range;
 pub(crate) mod live;
 
@@ -10,6 +11,10 @@ use serde::de::DeserializeOwned;
 use serde_bytes::ByteBuf;
 
 use super::{Document, Documents, Find};
+use crate::operations::{Entry, Scan};
+use wire::Key;
+
+pub use batch::DocumentBatch;
 
 /// The documents that share a partition key, such as the messages of a channel. The same nodes own
 /// all of them, so more nodes serve more requests. [`Documents::within`] returns the handle.
@@ -19,6 +24,8 @@ use super::{Document, Documents, Find};
 /// # struct Message { author: String }
 /// # async fn run(messages: starling::Documents<Message>) -> Result<(), starling::Error> {
 /// let channel = messages.within("acme/general");
+/// channel.batch().create("0001", Message { author: "ada".into() }).await?;
+/// let latest = channel.scan().reverse().page_size(50).next_page().await?;
 /// let mut by_ada = channel.find("author").eq("ada").descending().page_size(20);
 /// let newest = by_ada.next_page().await?;
 /// # Ok(())
@@ -35,6 +42,18 @@ impl<T: Serialize + DeserializeOwned + 'static> Within<T> {
             documents,
             partition_key: ByteBuf::from(partition_key),
         }
+    }
+
+    /// Reads the documents in order of their sort keys: one by one, in
+    /// [pages](Scan::next_page), or only their [count](Scan::count).
+    pub fn scan(&self) -> Scan<Entry<Document<T>>> {
+        self.documents.scan(&self.partition_key)
+    }
+
+    /// Begins a write of several documents, which applies entirely or not at all.
+    pub fn batch(&self) -> DocumentBatch<T> {
+        let key = Key::new(&self.partition_key, "");
+        DocumentBatch::new(self.documents.raw().target(key))
     }
 
     /// Works like [`Documents::find`], but asks only the owners of the partition key. Documents
