@@ -137,7 +137,7 @@ async fn check_changes(room: &Room) -> anyhow::Result<()> {
     ensure!(written.contexts().count() == 5);
     ensure!(room.authors().await? == ["ada", "eve", "eve", "eve"]);
     ensure!(room.get("a").await?.replies == 2);
-    ensure!(raw.register("unknown").get().await?.value().is_none());
+    ensure!(raw.register("unknown").read().await?.value().is_none());
     for (author, count) in [("eve", 3), ("bob", 0), ("cy", 0)] {
         ensure!(room.within.find("author").eq(author).count(10).await? == count);
     }

@@ -13,7 +13,7 @@ use super::encode::{Field, Fields, Leaf, field_at};
 use super::guards::{hash_at, unchanged};
 use super::mismatch::Mismatch;
 use super::reading::{Reader, Reading};
-use super::replacement::stored_form;
+use super::replacement::{stored_form, stores_nothing};
 use super::verify::verify;
 use crate::answers::{FieldState, MapState};
 use wire::{Edit, Kind, Mutation, Requirement};
@@ -213,7 +213,12 @@ impl Difference {
                     }
                     // A form removes an entry together with its last field.
                     (Rules::Form, Field::Map(..)) => field_at(&self.before.fields, path).is_some(),
-                    _ => false,
+                    // An entry goes with its last element, and the save sends only that removal.
+                    _ => {
+                        stores_nothing(field)
+                            && field_at(&self.before.fields, path).is_some()
+                            && field_at(&read_back.fields, path).is_none()
+                    }
                 },
             )
         };

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{Difference, Rules, decode, encode, problems, read, reader, replacement};
 use crate::answers::MapState;
 use crate::field::{Counter, DisableFlag, Flag, List, Max, Set, Whole};
+use wire::Mutation;
 
 fn edit<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     map: &mut MapState,
@@ -222,6 +223,31 @@ fn values_that_would_mix_or_read_back_differently_are_refused() {
         assert!(reason.contains(advice) && reason.contains("`x"), "{reason}");
     }
     store(Whole(Internal::One { a: 1 })).unwrap();
+}
+
+#[test]
+fn an_entry_disappears_with_its_last_element() {
+    fn check<T: Serialize + DeserializeOwned + PartialEq + Debug + Default>(full: T) -> Mutation {
+        let mut map = store(full).unwrap();
+        let before = read::<BTreeMap<char, T>>(&map).unwrap().1;
+        let difference = Difference {
+            stored: map.clone(),
+            before,
+            after: encode(&BTreeMap::from([('x', T::default())])).unwrap(),
+            read: reader::<BTreeMap<char, T>>(),
+        };
+        let edits = difference.edits(Rules::Edit).unwrap();
+        assert_eq!(edits, difference.edits(Rules::FewerDefaults).unwrap());
+        map.apply(&edits);
+        assert!(map.is_empty() && edits.len() == 1, "{edits:?}");
+        edits[0].mutation.clone()
+    }
+
+    let users = || Set([1_u8].into());
+    assert!(matches!(check(users()), Mutation::Remove(_)));
+    assert!(matches!(check(List(vec![1_u8])), Mutation::Remove(_)));
+    assert_eq!(check(Flag(true)), Mutation::Switch(false));
+    assert_eq!(check(BTreeMap::from([('y', users())])), Mutation::Delete);
 }
 
 #[test]
