@@ -111,7 +111,7 @@ impl Meter {
         self.record(case, units, before).await
     }
 
-    /// Runs a single step, for work that uses up its input. The step should outlast [`DURATION`].
+    /// Runs a single long step, for work that uses up its input.
     pub async fn measure_once(
         &mut self,
         case: Case,
