@@ -195,8 +195,7 @@ async fn keys_that_exceed_a_page_a_read_or_a_batch_are_deleted() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deletion_survives_one_death_and_after_two_a_repetition_finishes_it() -> anyhow::Result<()>
-{
+async fn one_death_is_survived_and_after_two_a_repetition_finishes() -> anyhow::Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let client = cluster.client().await?;
     client.create_bucket("values").await?;
