@@ -247,7 +247,7 @@ pub use answers::{
 };
 #[doc(hidden)]
 pub use bucket::Contents;
-pub use bucket::documents::partition::live::*;
+pub use bucket::documents::partition::live::{LivePage, Newest, PageChange};
 pub use bucket::documents::{
     Document, DocumentBatch, DocumentEdit, DocumentWrite, Documents, Find, Ignorable, Listing,
     Replace, Save, Within, check_document_size,

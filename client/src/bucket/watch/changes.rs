@@ -172,6 +172,21 @@ impl Changes<Raw> {
     }
 }
 
+impl<T> Event<T> {
+    /// Returns the key that has changed; `None` for a reset.
+    pub(in crate::bucket) fn key(&self) -> Option<&Key> {
+        match self {
+            Self::Changed { key, .. }
+            | Self::Removed { key }
+            | Self::PartChanged { key, .. }
+            | Self::PartRemoved { key, .. }
+            | Self::Cleared { key }
+            | Self::Unreadable { key, .. } => Some(key),
+            Self::Reset => None,
+        }
+    }
+}
+
 impl Event<Raw> {
     /// Returns a node's event, or the strong key that has to be read to make one.
     pub(super) fn of(bucket: &str, event: WatchEvent) -> Result<Self, Key> {

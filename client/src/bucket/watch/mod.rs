@@ -30,12 +30,13 @@ use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use changes::Raw;
 use follower::{Delivery, Follower, Saving};
-use plan::{Options, Outages};
+use plan::Options;
 use wire::{Key, State, WatchScope};
 
 pub use changes::{Changes, Event};
 pub use mirror::{Live, Mirror, MirrorRequest};
 pub use plan::Outage;
+pub(super) use plan::{Outages, is_final};
 
 /// Makes a program's value of a state, and of the version of a strong key.
 pub(super) type Convert<T> = fn(&KeyTarget, State, u64) -> Result<T, Error>;
@@ -111,6 +112,12 @@ impl<T> Watch<T> {
     /// Makes a watch of maps report whole keys, however large they are.
     pub(super) fn without_parts(mut self) -> Self {
         self.options.reads_large_maps = true;
+        self
+    }
+
+    /// Records the outages of this watch where another task can read them.
+    pub(super) fn with_outages(mut self, outages: &Arc<Outages>) -> Self {
+        self.outages = Arc::clone(outages);
         self
     }
 
@@ -379,7 +386,7 @@ macro_rules! watch_methods {
 }
 pub(super) use watch_methods;
 
-fn task_lost() -> Error {
+pub(super) fn task_lost() -> Error {
     let message = "the runtime that connected this client has ended, so the watch gets no more \
         changes: connect a new client";
     Error::local(ErrorKind::Setup, message)

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 use tokio::sync::Semaphore;
 
+use crate::call::ClientCore;
 use crate::clock::random_fraction;
 use crate::context::hash;
 use crate::error::{Error, ErrorKind};
@@ -58,7 +59,7 @@ pub struct Outage {
 
 /// Since when each partition fails, and why.
 #[derive(Debug, Default)]
-pub(super) struct Outages(Mutex<BTreeMap<u32, Failing>>);
+pub(in crate::bucket) struct Outages(Mutex<BTreeMap<u32, Failing>>);
 
 type Failing = (Duration, Error);
 
@@ -250,27 +251,15 @@ impl Plan {
         }
     }
 
-    /// Records that a partition fails, and pauses before its next try: the longer it has failed,
-    /// the longer.
+    /// Records that a partition fails, and pauses before its next try.
     pub(super) async fn handle_failure(&self, partition: u32, error: Error) {
         tracing::debug!(bucket = self.options.target.bucket, partition, %error, "a watch waits");
         let client = &self.options.target.client;
-        let now = client.clock().now();
-        let since = {
-            let mut outages = lock(&self.outages.0);
-            let since = outages.get(&partition).map_or(now, |(since, _)| *since);
-            outages.insert(partition, (since, error));
-            since
-        };
-        client.refresh_if_due(None).await;
-        let pause = now
-            .saturating_sub(since)
-            .clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
-        tokio::time::sleep(pause.mul_f64(0.5 + random_fraction() / 2.0)).await;
+        self.outages.handle_failure(client, partition, error).await;
     }
 
     pub(super) fn handle_success(&self, partition: u32) {
-        lock(&self.outages.0).remove(&partition);
+        self.outages.handle_success(partition);
     }
 
     /// Repeats an operation for a partition while it may still succeed.
@@ -296,12 +285,37 @@ impl Plan {
 }
 
 /// Returns whether an error ends a watch. Unlike a tool, a watch also outwaits a full disk.
-pub(super) fn is_final(error: &Error) -> bool {
+pub(in crate::bucket) fn is_final(error: &Error) -> bool {
     !error.is_transient() && error.kind() != ErrorKind::DiskFull
 }
 
 impl Outages {
-    pub(super) fn longest(&self, now: Duration) -> Option<Outage> {
+    /// Records that a partition fails, and pauses: the longer it has failed, the longer.
+    pub(in crate::bucket) async fn handle_failure(
+        &self,
+        client: &Arc<ClientCore>,
+        partition: u32,
+        error: Error,
+    ) {
+        let now = client.clock().now();
+        let since = {
+            let mut outages = lock(&self.0);
+            let since = outages.get(&partition).map_or(now, |(since, _)| *since);
+            outages.insert(partition, (since, error));
+            since
+        };
+        client.refresh_if_due(None).await;
+        let pause = now
+            .saturating_sub(since)
+            .clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+        tokio::time::sleep(pause.mul_f64(0.5 + random_fraction() / 2.0)).await;
+    }
+
+    pub(in crate::bucket) fn handle_success(&self, partition: u32) {
+        lock(&self.0).remove(&partition);
+    }
+
+    pub(in crate::bucket) fn longest(&self, now: Duration) -> Option<Outage> {
         let outages = lock(&self.0);
         let (since, error) = outages.values().min_by_key(|(since, _)| *since)?;
         Some(Outage {

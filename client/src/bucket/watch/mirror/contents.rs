@@ -108,7 +108,7 @@ impl Partition {
         let mut removed = 0;
         let mut changed = BTreeSet::new();
         for event in std::mem::take(&mut self.pending) {
-            let Some(key) = key_of(&event).cloned() else {
+            let Some(key) = event.key().cloned() else {
                 removed += self
                     .entries
                     .values()
@@ -166,18 +166,6 @@ impl Entry {
             expires,
             bytes: 0,
         })
-    }
-}
-
-fn key_of(event: &Event<Raw>) -> Option<&Key> {
-    match event {
-        Event::Changed { key, .. }
-        | Event::Removed { key }
-        | Event::PartChanged { key, .. }
-        | Event::PartRemoved { key, .. }
-        | Event::Cleared { key }
-        | Event::Unreadable { key, .. } => Some(key),
-        Event::Reset => None,
     }
 }
 
