@@ -44,7 +44,7 @@ TESTED := --workspace --locked --profile test
 
 # The test binaries of each tier. The pure ones wait for no clock, socket or disk, so that no load
 # can make them fail.
-QUICK_TESTS := --example shop --test client --test features --test kinds --test models
+QUICK_TESTS := --example chat --example shop --test client --test features --test kinds --test models
 QUICK_PURE := models simulator starling_common starling_protocol starling_wire ring crdt kinds
 LONG_TESTS := --test processes --test ring_models --test simulation
 LONG_PURE := ring_models simulation

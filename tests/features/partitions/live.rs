@@ -109,7 +109,9 @@ async fn a_live_page_reports_each_change_and_fills_up_after_a_removal() -> anyho
     ensure!(screen.next().await? == "~4");
 
     let raw = messages.raw().map(key(6));
-    raw.register("text").set(b"\xff is not UTF-8".to_vec()).await?;
+    raw.register("text")
+        .set(b"\xff is not UTF-8".to_vec())
+        .await?;
     ensure!(screen.next().await? == "<2 +6" && screen.copy[&key(6)].is_none());
 
     let mut changes = messages.within(ROOM).newest(2).live().await?.stream();
