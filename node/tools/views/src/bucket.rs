@@ -44,8 +44,8 @@ pub struct BucketView {
 }
 
 impl BucketView {
-    /// Asks the cluster for what its map lacks of these buckets. One that is dropped meanwhile is
-    /// left out.
+    /// Asks the cluster for what its map lacks of these buckets. A map never forgets a bucket, so
+    /// those that were dropped, or on which the client has lost its rights, are left out here.
     pub async fn load(client: &Client, buckets: Vec<BucketProperties>) -> Result<Vec<Self>, Error> {
         let views = buckets.into_iter().map(|bucket| {
             let ttl = client.bucket_ttl(&bucket.name).into_future();
@@ -53,7 +53,7 @@ impl BucketView {
             async move {
                 match future::try_join(ttl, details).await {
                     Ok((ttl, details)) => Ok(Some(Self::of(&bucket, ttl).with_limit(&details))),
-                    Err(error) if error.kind() == ErrorKind::UnknownBucket => Ok(None),
+                    Err(error) if GONE.contains(&error.kind()) => Ok(None),
                     Err(error) => Err(error),
                 }
             }
@@ -176,4 +176,5 @@ pub fn all_owners(client: &Client, bucket: &str) -> u8 {
 
 const STRONG: &str = "strong";
 
+const GONE: [ErrorKind; 2] = [ErrorKind::UnknownBucket, ErrorKind::Denied];
 const REQUESTS_AT_ONCE: usize = 16;
