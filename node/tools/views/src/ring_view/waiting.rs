@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::RingView;
 use crate::report::ClusterReport;
+use crate::text::quantity;
 use common::health::codes;
 use ring::{NodeId, NodeRole};
 use starling::wire::Reason;
@@ -126,7 +127,8 @@ pub fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
         ),
         Waiting::Filling(node, vnodes) => {
             let name = view.name(*node);
-            format!("{name} is receiving {vnodes} vnodes")
+            let vnodes = quantity((*vnodes).into(), "vnode");
+            format!("{name} is receiving {vnodes} in this step")
         }
         Waiting::Node(node) => format!(
             "waiting for {} to catch up with the latest step",

@@ -28,15 +28,12 @@ pub struct RefillStatus {
 
 /// Returns the progress of a node; `None` if it copies nothing.
 pub(super) fn refill_of(cluster: &ClusterReport, node: u64) -> Option<RefillStatus> {
-    let refill = cluster
-        .reports
-        .get(&node)?
-        .vitals
-        .as_ref()?
-        .refill
-        .as_deref()?;
+    let report = cluster.reports.get(&node)?;
+    let refill = report.vitals.as_ref()?.refill.as_deref()?;
+    // A node reports only the vnodes whose copying has begun, and it copies a few at a time.
+    let waiting = u64::from(report.own()?.catching_up).saturating_sub(refill.vnodes);
     let later = vnodes_of_later_steps(cluster, NodeId(node));
-    Some(RefillStatus::of(refill, later.unwrap_or(0)))
+    Some(RefillStatus::of(refill, waiting + later.unwrap_or(0)))
 }
 
 /// Returns a sentence for each node that copies data.
