@@ -2,7 +2,7 @@
 
 use std::process::{Output, Stdio};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
@@ -47,7 +47,7 @@ async fn the_shell_runs_on_any_cluster_and_the_overviews_fit_80_columns() -> any
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn status_needs_no_option_on_a_node_and_its_advice_runs() -> anyhow::Result<()> {
+async fn status_needs_no_option_on_a_node_and_advises_no_dead_seed() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(in_memory()).await?;
     let config = Config::load(cluster.nodes()[0].config_file().as_ref())?;
     let on_node = [
@@ -65,12 +65,13 @@ async fn status_needs_no_option_on_a_node_and_its_advice_runs() -> anyhow::Resul
         status.out.contains("no majority").then_some(status.out)
     });
     let status = status.await?;
-    let advice = status.split("other side: starling ").nth(1);
-    let advice = advice
-        .and_then(|rest| rest.lines().next())
-        .context("no advice")?;
+    ensure!(
+        status.contains("Next: start those nodes") && !status.contains("--seed"),
+        "{status}"
+    );
+    let of_dead_seed = format!("status --seed {} --timeout 1s", cluster.nodes()[1].quic());
     for variables in [&on_node[..], &[("STARLING_URL", cluster.url())]] {
-        let followed = run(&format!("{advice} --timeout 1s"), variables, "").await?;
+        let followed = run(&of_dead_seed, variables, "").await?;
         ensure!(followed.status.code() == Some(3), "{followed:?}");
     }
     cluster.node(1).start()?;

@@ -17,6 +17,7 @@ mod words;
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use futures_util::future::join_all;
 
 use common::health::{
     Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes, is_urgent,
@@ -25,9 +26,9 @@ pub use members::full_zone;
 pub(crate) use members::region_of;
 pub use members::{phi, phi_text, state_name};
 pub use poll::decode;
-use poll::{KnownRing, ask_all, ask_for_ring, best_connected};
+use poll::{KnownRing, ask_all, ask_for_ring, ask_for_silence, best_connected};
 pub use regions::{RegionState, RegionSummary};
-use ring::{FormingId, NodeId, RingState};
+use ring::{FormingId, MemberState, NodeId, RingState};
 use starling::wire::{ForeignNode, MemberStatus, Reason, RingReport};
 use starling::{Client, Status};
 pub use words::hint_count;
@@ -52,6 +53,8 @@ pub struct ClusterReport {
     pub(crate) forming: Option<FormingId>,
     /// The nodes of other formings that members have met or that seeds lead to, by their ids.
     pub(crate) foreign: BTreeMap<u64, ForeignNode>,
+    /// How many milliseconds ago their observers last heard the members that did not answer.
+    last_heard_ms: BTreeMap<u64, u64>,
 }
 
 impl ClusterReport {
@@ -63,8 +66,14 @@ impl ClusterReport {
         let ring = ask_for_ring(client, &reports).await?;
         let report =
             Self::new(reports, ring).context("only nodes that were removed have answered")?;
+        let silences = report.members().iter().map(|member| async {
+            let silence = ask_for_silence(client, &report.reports, member).await;
+            Some((member.node, silence?))
+        });
+        let silences = join_all(Vec::from_iter(silences)).await;
         Ok(Self {
             forming: client.topology().forming(),
+            last_heard_ms: silences.into_iter().flatten().collect(),
             ..report
         })
     }
@@ -94,6 +103,7 @@ impl ClusterReport {
         let foreign = foreign.filter(|foreign| !reports.contains_key(&foreign.node));
         Some(Self {
             forming: None,
+            last_heard_ms: BTreeMap::new(),
             foreign: foreign
                 .map(|foreign| (foreign.node, foreign.clone()))
                 .collect(),
@@ -123,6 +133,22 @@ impl ClusterReport {
         let others = self.reports.iter().filter(|&(&other, _)| other != node);
         let views = others.filter_map(|(_, report)| report.member(node));
         views.map(|seen| seen.missing_there).max().unwrap_or(0)
+    }
+
+    /// Returns the milliseconds for which a member has been silent, if that is known. This is a
+    /// lower bound, because a node forgets it when it restarts.
+    pub(crate) fn silent_ms(&self, node: u64) -> Option<u64> {
+        let views = self.reports.values().filter_map(|it| it.member(node));
+        // Until a member is declared down, its time is that of an earlier state.
+        let down = views.filter(|seen| seen.view.state == MemberState::Down);
+        let down_ms = down.map(|seen| seen.view.for_ms).max();
+        down_ms.max(self.last_heard_ms.get(&node).copied())
+    }
+
+    /// Returns whether a new node has taken a member's place, so that nobody should start it.
+    pub(crate) fn is_replaced(&self, node: u64) -> bool {
+        let role = self.ring.roles().role(NodeId(node));
+        role.is_some_and(|role| role.is_replaced())
     }
 
     /// Whether all nodes answer, and no replica lacks a write that another has.

@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
 use common::health::{BucketGroup, Impairment, MemberReport, MemberReports, codes};
-use ring::{NodeId, PartitionId, ReplicaCount, RingState, VnodeId};
+use ring::{MemberState, NodeId, PartitionId, ReplicaCount, RingState, VnodeId};
 use starling::wire::{MemberStatus, RingReport, RingRequest, VnodeStatus};
 use starling::{Client, Error};
 
@@ -56,6 +57,28 @@ pub(super) async fn ask_for_ring(
         }
     }
     Err(failed)
+}
+
+/// Asks some observers of a member how many milliseconds ago they last heard it. The verdict
+/// `down` may come much later, especially when several nodes have died.
+pub(super) async fn ask_for_silence(
+    client: &Client,
+    reports: &MemberReports,
+    member: &MemberStatus,
+) -> Option<u64> {
+    if reports.contains_key(&member.node) || member.view.state == MemberState::Removed {
+        return None;
+    }
+    let observers = member.view.suspected_by.iter();
+    let observers = observers.filter(|observer| reports.contains_key(&observer.node));
+    let requests = observers.take(OBSERVERS_ASKED).map(|observer| {
+        let request = client.member_info(NodeId(member.node));
+        let request = request.on_node(NodeId(observer.node));
+        request.timeout(TIMEOUT).into_future()
+    });
+    let answers = join_all(Vec::from_iter(requests)).await.into_iter();
+    let edges = answers.filter_map(|answer| answer.ok()?.edge);
+    edges.map(|edge| edge.heard_ms_ago).min()
 }
 
 /// Returns the reports, first that of the node that reaches most others. Ties are sorted by name.
@@ -183,6 +206,8 @@ pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<T>
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a suspected node has for its answer: it may have just restarted.
 const LAST_TIMEOUT: Duration = Duration::from_millis(250);
+/// A single observer may have lost only its own link to the member.
+const OBSERVERS_ASKED: usize = 3;
 
 #[cfg(test)]
 mod tests {

@@ -4,7 +4,7 @@ use super::ClusterReport;
 use crate::Style;
 use crate::text::format_age;
 use common::shell::shell_word;
-use ring::{MemberState, NodeId, Region};
+use ring::{NodeId, Region};
 use starling::wire::MemberStatus;
 
 /// What `status` says of one region.
@@ -110,11 +110,8 @@ impl ClusterReport {
     pub(super) fn region_advice(&self, region: &RegionSummary, home: &str) -> String {
         let name = &region.name;
         let members: Vec<&MemberStatus> = self.members_in(name).collect();
-        // Until a member is declared down, its time is that of an earlier state.
-        let down_for = |member: &&MemberStatus| {
-            (member.view.state == MemberState::Down).then_some(member.view.for_ms)
-        };
-        let lost_ms = members.iter().filter_map(down_for).min();
+        let silent_ms = |member: &&MemberStatus| self.silent_ms(member.node);
+        let lost_ms = members.iter().filter_map(silent_ms).min();
         let next = if members
             .iter()
             .any(|member| self.reports.contains_key(&member.node))
@@ -124,8 +121,9 @@ impl ClusterReport {
             let address = members.first().map_or("", |member| &member.address);
             let names = Vec::from_iter(members.iter().map(|member| shell_word(&member.name)));
             format!(
-                "run `starling status` with a seed there, such as {address}; only if it is lost \
-                 for good: starling ring remove {}",
+                "start its nodes if their processes have exited. If they are running, run \
+                 `starling status` on one of their machines, such as {address}; only if the \
+                 region is lost for good: starling ring remove {}",
                 names.join(" ")
             )
         };

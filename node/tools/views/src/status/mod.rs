@@ -4,6 +4,7 @@ mod document;
 mod index_builds;
 mod refills;
 
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,13 +12,13 @@ use crate::Style;
 use crate::clock::Stopwatch;
 use crate::report::{ClusterReport, RegionSummary, full_zone};
 use crate::ring_view::{RingView, under_way};
-use common::health::Assessment;
+use common::health::{Assessment, BucketGroup, BucketHealth, PartitionState};
 pub use document::{
     BucketCoverage, ClusterStatus, Coverage, ForeignNode, Member, Observer, Reason, Region,
 };
 pub use index_builds::{IndexBuildStatus, index_builds_of};
 pub use refills::RefillStatus;
-use ring::Layout;
+use ring::{Layout, MemberState};
 use starling::Client;
 use starling::wire::{MemberStatus, Vitals};
 
@@ -61,6 +62,8 @@ async fn collect(client: &Client) -> anyhow::Result<ClusterReport> {
 pub struct Summary {
     /// The verdict, and the state of each partition.
     pub health: Assessment,
+    /// The state of each partition for each group of buckets.
+    bucket_states: Vec<(BucketGroup, Vec<PartitionState>)>,
     /// A paragraph for each problem, with what to do about it.
     pub advice: Vec<String>,
     /// What is worth knowing, and is no problem.
@@ -96,8 +99,13 @@ pub struct MemberSummary {
     pub style: Style,
     /// The highest phi that another node has for it, in hundredths.
     pub phi: Option<u32>,
-    /// The most writes that another node has and it lacks.
-    pub lag: u64,
+    /// The most writes that another node has and it lacks. `None` if it has not answered, or if
+    /// no other member has.
+    pub lag: Option<u64>,
+    /// For how many milliseconds it has been silent at least, if it has not answered.
+    pub silent_ms: Option<u64>,
+    /// Whether neither the cluster nor this client hears it, although it still belongs there.
+    pub is_missing: bool,
     /// `None` if it has not answered.
     pub vitals: Option<Vitals>,
 }
@@ -114,8 +122,21 @@ impl Summary {
         collect_with_seeds(client).await.map(Self::of)
     }
 
+    /// Returns the group of a bucket, and the state of each partition for it.
+    pub fn states_of(&self, bucket: &str) -> Option<&(BucketGroup, Vec<PartitionState>)> {
+        let mut groups = self.bucket_states.iter();
+        groups.find(|(group, _)| group.names.iter().any(|name| name == bucket))
+    }
+
     fn of(cluster: ClusterReport) -> Self {
+        let is_present = |status: &&MemberStatus| status.view.state != MemberState::Removed;
+        let is_alone = cluster.members().iter().filter(is_present).count() == 1;
         let member = |status: &MemberStatus| {
+            let has_answered = cluster.reports.contains_key(&status.node);
+            let is_lag_known = has_answered && (is_alone || cluster.reports.len() > 1);
+            let is_unheard = matches!(status.view.state, MemberState::Suspect | MemberState::Down);
+            let is_wanted =
+                !cluster.is_replaced(status.node) && !cluster.foreign.contains_key(&status.node);
             let (style, state) = cluster.state_of(status);
             let others = cluster
                 .reports
@@ -128,7 +149,9 @@ impl Summary {
                 state,
                 style,
                 phi: views.filter_map(|seen| seen.view.phi_hundredths).max(),
-                lag: cluster.writes_lacked_by(status.node),
+                lag: is_lag_known.then(|| cluster.writes_lacked_by(status.node)),
+                silent_ms: cluster.silent_ms(status.node).filter(|_| !has_answered),
+                is_missing: !has_answered && is_unheard && is_wanted,
                 vitals: cluster
                     .reports
                     .get(&status.node)
@@ -143,7 +166,13 @@ impl Summary {
         let destination = view.as_ref().and_then(|view| view.target(true).ok());
         let has_plan =
             destination.is_some() && view.is_some_and(|view| view.staged.iter().next().is_some());
+        let states_of = |buckets: &BucketHealth| {
+            let group = slice::from_ref(&buckets.group);
+            let health = Assessment::of(&cluster.ring, group, &cluster.reports);
+            (buckets.group.clone(), health.states)
+        };
         Self {
+            bucket_states: cluster.health.buckets.iter().map(states_of).collect(),
             advice: cluster.advice(),
             notes: progress_notes(&cluster).chain(cluster.notes()).collect(),
             with_old_authority: cluster.with_old_authority(),

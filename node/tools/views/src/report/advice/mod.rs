@@ -37,7 +37,7 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
         let member = members.iter().find(|member| member.node == node);
         member.is_some_and(|member| cut_off.iter().any(|region| region.name == member.region))
     };
-    let split = split_advice(viewer, &known);
+    let split = split_advice(cluster, viewer, &known);
     let is_split = split.is_some();
     let mut advice = bucket_advice(&cluster.health, &cluster.reports);
     advice.extend(buckets::size_advice(&cluster.reports));
@@ -56,18 +56,12 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
         let has_answered = cluster.reports.contains_key(&member.node);
         if is_cut_off(member.node) || is_foreign(member) {
             // The advice on its region or its forming says it all.
-        } else if !has_answered
-            && cluster
-                .ring
-                .roles()
-                .iter()
-                .any(|(node, role)| node.0 == member.node && role.is_replaced())
-        {
+        } else if !has_answered && cluster.is_replaced(member.node) {
             // Nobody should start a node that has been replaced.
         } else if let Some(&by) = unreached.get(&member.node) {
             advice.extend((!is_cut_off(by)).then(|| link_advice(name_of(by), member)));
         } else if member.reachable || !(is_split || has_answered) {
-            advice.extend(state_advice(viewer, member, served));
+            advice.extend(state_advice(cluster, viewer, member, served));
         }
         let reasons = cluster.reasons(member.node);
         advice.extend(
@@ -107,8 +101,13 @@ fn reason_advice(cluster: &ClusterReport, member: &MemberStatus, reason: &Reason
 }
 
 /// Advice if at least half of the nodes are unreachable. They may be down, but it is as likely that
-/// this side of the network is cut off.
-fn split_advice(viewer: &str, members: &[&MemberStatus]) -> Option<String> {
+/// this side of the network is cut off. None of them has answered this command, so none can serve
+/// as a seed from here.
+fn split_advice(
+    cluster: &ClusterReport,
+    viewer: &str,
+    members: &[&MemberStatus],
+) -> Option<String> {
     let (reachable, unreachable): (Vec<&MemberStatus>, Vec<&MemberStatus>) =
         members.iter().copied().partition(|member| member.reachable);
     if unreachable.len() < 2 || unreachable.len() < reachable.len() {
@@ -118,9 +117,11 @@ fn split_advice(viewer: &str, members: &[&MemberStatus]) -> Option<String> {
         let names = side.iter().map(|member| member.name.clone());
         join_names(&names.collect::<Vec<_>>())
     };
-    let address = unreachable
-        .first()
-        .map_or("", |member| member.address.as_str());
+    let with_silence = |member: &&MemberStatus| match cluster.silent_ms(member.node) {
+        Some(ms) => format!("{} (silent for at least {})", member.name, format_age(ms)),
+        None => member.name.clone(),
+    };
+    let silent = Vec::from_iter(unreachable.iter().map(with_silence));
     // A node alone has nobody to stand in.
     let stand_ins = match reachable.len() {
         0 | 1 => "",
@@ -130,8 +131,9 @@ fn split_advice(viewer: &str, members: &[&MemberStatus]) -> Option<String> {
         "→ {viewer} cannot reach {}, and its side of the cluster has no majority. Either those \
          nodes are down, or {} cut off. This side only accepts writes that ask for fewer owners \
          (-w 1){stand_ins}; all owners get them once the nodes can reach each other again.\n  \
-         Next: look at the cluster from the other side: starling status --seed {address}",
-        names(&unreachable),
+         Next: start those nodes if their processes have exited. If they are running, check the \
+         network, and run this on one of their machines: starling status",
+        join_names(&silent),
         match reachable.len() {
             1 => format!("{viewer} is"),
             _ => format!("{} are", names(&reachable)),
@@ -149,7 +151,12 @@ fn join_names(names: &[String]) -> String {
 
 /// Advice on a member that is down, unreachable, suspect or flapping. `served` says that other
 /// nodes serve its keys, if they do.
-fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<String> {
+fn state_advice(
+    cluster: &ClusterReport,
+    viewer: &str,
+    member: &MemberStatus,
+    served: &str,
+) -> Option<String> {
     let MemberStatus {
         name,
         address,
@@ -158,10 +165,10 @@ fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<Str
     } = member;
     if member.view.state == MemberState::Down {
         Some(format!(
-            "→ {name} has been down for {}: {}.{served} {name} will fetch the writes that it \
-             missed when it is back.\n  Next: start the node if its process has exited, otherwise: \
-             starling node info {}",
-            format_age(member.view.for_ms),
+            "→ {name} has been down for at least {}: {}.{served} {name} will fetch the writes \
+             that it missed when it is back.\n  Next: start the node if its process has exited, \
+             otherwise: starling node info {}",
+            format_age(cluster.silent_ms(member.node).unwrap_or_default()),
             silence(member),
             shell_word(name)
         ))

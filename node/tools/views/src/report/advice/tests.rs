@@ -77,6 +77,21 @@ fn advice_on_a_silent_member_depends_on_its_heartbeats() {
 }
 
 #[test]
+fn a_member_is_down_since_it_was_last_heard_and_not_since_the_verdict() {
+    let mut reports = without(&[3], 3);
+    for (report, for_ms) in reports.values_mut().zip([1_000, 9_000]) {
+        let view = &mut report.status.members[2].view;
+        view.state = MemberState::Down;
+        view.for_ms = for_ms;
+    }
+    assert_advice(reports.clone(), &["n3 has been down for at least 9 s"]);
+    let mut cluster = cluster(reports);
+    cluster.last_heard_ms.insert(3, 61_000);
+    let shown = only_advice(&cluster).expect("there is advice");
+    assert!(shown.contains("down for at least 61 s"), "{shown}");
+}
+
+#[test]
 fn a_member_that_answers_is_not_reported_as_down() {
     let mut reports = reports(&[1, 2, 3], 3);
     for report in reports.values_mut().take(2) {
@@ -200,19 +215,21 @@ fn hints_that_cannot_be_delivered_cause_advice() {
 
 #[test]
 fn a_side_without_a_majority_may_be_the_one_that_is_cut_off() {
+    let mut cluster = cluster(reports(&[1], 3));
+    cluster.last_heard_ms.insert(2, 61_000);
     let advice_of = |viewer: &str, here: &[u64]| {
         let members: Vec<MemberStatus> = (1..=5)
             .map(|node| member(node, here.contains(&node)))
             .collect();
-        split_advice(viewer, &members.iter().collect::<Vec<_>>())
+        split_advice(&cluster, viewer, &members.iter().collect::<Vec<_>>())
     };
     assert_eq!(advice_of("n1", &[1, 2, 3]), None);
     let shown = advice_of("n4", &[4, 5]).expect("three are unreachable");
     for part in [
-        "n4 cannot reach n1, n2 and n3",
+        "n4 cannot reach n1, n2 (silent for at least 61 s) and n3",
         "or n4 and n5 are cut off",
         "(-w 1) or allow stand-ins (--sloppy);",
-        "--seed h1:7401",
+        "Next: start those nodes",
     ] {
         assert!(shown.contains(part), "{part:?} is not in {shown:?}");
     }
