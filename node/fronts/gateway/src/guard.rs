@@ -27,6 +27,9 @@ type Admitted = (Request, Option<Allowed>);
 
 pub(crate) async fn guard(State(gateway): Shared, request: Request, next: Next) -> Response {
     let is_change = is_change(request.method(), request.uri().path());
+    let path = request.uri().path();
+    let is_page = !path.starts_with("/v1") && !PROBES.contains(&path);
+    let page = is_page.then(|| request.uri().clone());
     let account = request.extensions().get::<Account>().cloned();
     let mut held = account.map(|account| account.hold(0));
     let mut response = match admit(&gateway, request, held.as_mut()).await {
@@ -38,7 +41,10 @@ pub(crate) async fn guard(State(gateway): Shared, request: Request, next: Next) 
     };
     if let Some(mut problem) = response.extensions_mut().remove::<Problem>() {
         problem.applied.take_if(|_| !is_change);
-        problem.fill(&mut response);
+        match page {
+            Some(address) => dashboard::fill_with_problem(&mut response, &address, &problem),
+            None => problem.fill(&mut response),
+        }
     }
     for (name, value) in HEADERS {
         response
@@ -171,7 +177,7 @@ async fn authorise(
     let Some((user, login)) = login.and_then(|login| Some((login.user()?, login))) else {
         return Err(Box::new(match is_api {
             true => Problem::new(StatusCode::UNAUTHORIZED, "no_token", NO_TOKEN).into_response(),
-            false => dashboard::login_page(None),
+            false => dashboard::ask_to_sign_in(gateway, request),
         }));
     };
     let needs = Needs::of(request, is_change);

@@ -96,13 +96,19 @@ pub(crate) async fn login_of_bearer(gateway: &Gateway, request: &Parts) -> Optio
 
 /// A session opens only the dashboard: other servers on this host get the cookie too.
 pub(crate) fn login_of_session(gateway: &Gateway, headers: &HeaderMap) -> Option<Login> {
+    let session = session_in(gateway, headers)?;
+    viewers(gateway).find(|login| is_session(login, session))
+}
+
+/// Returns the session that a browser has sent, which may have ended.
+pub(crate) fn session_in<'a>(gateway: &Gateway, headers: &'a HeaderMap) -> Option<&'a str> {
     let lines = headers.get_all(header::COOKIE).iter();
     let cookies = lines.filter_map(|value| value.to_str().ok());
     let cookies = cookies.flat_map(|line| line.split(';'));
     let mut cookies = cookies.filter_map(|cookie| cookie.trim().split_once('='));
     let own = cookie_name(&gateway.client);
     let (_, session) = cookies.find(|(name, _)| *name == own)?;
-    viewers(gateway).find(|login| is_session(login, session))
+    Some(session).filter(|session| !session.is_empty())
 }
 
 /// Returns the logins that open the dashboard.

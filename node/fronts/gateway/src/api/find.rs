@@ -177,7 +177,7 @@ impl FindOptions {
         }
     }
 
-    fn find(&self, bucket: &Bucket) -> Result<Find<Found<starling::State>>, Problem> {
+    pub(crate) fn find(&self, bucket: &Bucket) -> Result<Find<Found<starling::State>>, Problem> {
         let Members(members) =
             self.members
                 .as_deref()
@@ -217,7 +217,7 @@ impl FindOptions {
         }
     }
 
-    fn condition(&self) -> Result<Condition, Problem> {
+    pub(crate) fn condition(&self) -> Result<Condition, Problem> {
         let encoding = self.encoding.unwrap_or_default();
         let decode = |text: &str| encoding.decode(text).map(ByteBuf::from);
         let [value, prefix, from, to] = [&self.value, &self.prefix, &self.from, &self.to]

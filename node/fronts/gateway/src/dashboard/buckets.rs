@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::response::Response;
 use bytesize::ByteSize;
 use maud::{Markup, html};
+use serde::{Deserialize, Serialize};
 
+use super::address::{Address, link};
 use super::keys::Choice;
 use super::layout::{self, failure, prose};
 use crate::rights::Asker;
@@ -16,12 +18,18 @@ use starling::{BucketSize, Error};
 use views::bucket::BucketView;
 use views::text::{format_ttl, group_digits};
 
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Measured {
+    bucket: Option<String>,
+}
+
 pub(super) async fn page(
     State(gateway): Shared,
     user: Asker,
-    Query(choice): Query<Choice>,
+    Address(measured): Address<Measured>,
 ) -> Response {
-    let shown = table(&gateway, choice.bucket.as_deref()).await;
+    let shown = table(&gateway, measured.bucket.as_deref()).await;
     let main = html! {
         h1 { "Buckets" }
         (shown.unwrap_or_else(|error| failure(&error.to_string())))
@@ -60,10 +68,12 @@ async fn table(gateway: &Gateway, measured: Option<&str>) -> Result<Markup, Erro
 }
 
 fn row(bucket: &BucketView, size: Option<&BucketSize>) -> Markup {
-    let choice = Choice::of(&bucket.name, None);
+    let measured = Measured {
+        bucket: Some(bucket.name.clone()),
+    };
     html! {
         tr {
-            td { a href=(choice.link("keys")) { (bucket.name) } }
+            td { a href=(Choice::of(&bucket.name, None).link()) { (bucket.name) } }
             td { (bucket.kind) }
             td { (bucket.n) " / " (bucket.r) " / " (bucket.w) }
             td { (bucket.durability) }
@@ -86,7 +96,7 @@ fn row(bucket: &BucketView, size: Option<&BucketSize>) -> Markup {
                     },
                     None => {
                         @if let Some(usage) = bucket.usage() { (usage) " · " }
-                        a href=(choice.link("buckets")) { "Estimate" }
+                        a href=(link("buckets", &measured)) { "Estimate" }
                     },
                 }
             }

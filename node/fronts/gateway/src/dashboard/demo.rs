@@ -9,6 +9,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use tokio::sync::oneshot;
 
+use super::address::{Address, NoParameters};
 use super::layout;
 use crate::rights::Asker;
 use crate::state::{Control, Demo, Shared};
@@ -31,7 +32,7 @@ pub(super) fn node_button(member: &MemberSummary) -> Markup {
         "Start"
     };
     html! {
-        form method="post" action="demo" {
+        form data-once method="post" action="demo" {
             button id={ "control-" (name) } name=(verb.to_lowercase()) value=(name)
                 aria-label={ (verb) " " (name) } { (verb) }
         }
@@ -41,7 +42,7 @@ pub(super) fn node_button(member: &MemberSummary) -> Markup {
 pub(super) fn controls(demo: &Demo) -> Markup {
     let has_load = demo.has_load.load(Relaxed);
     html! {
-        form #controls .fields data-live method="post" action="demo" {
+        form #controls .fields data-live data-once method="post" action="demo" {
             button #load .primary name="load" value=(!has_load) {
                 @if has_load { "Stop the load" } @else { "Start a load" }
             }
@@ -54,6 +55,7 @@ pub(super) fn controls(demo: &Demo) -> Markup {
 pub(super) async fn submit(
     State(gateway): Shared,
     user: Asker,
+    _: Address<NoParameters>,
     Form(pressed): Form<Pressed>,
 ) -> Response {
     let control = pressed

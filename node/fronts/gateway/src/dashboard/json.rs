@@ -3,14 +3,14 @@
 
 use serde::de::IgnoredAny;
 
-/// Returns the lines of an object or an array. `None` for any other value.
-pub(super) fn indented(bytes: &[u8]) -> Option<Vec<String>> {
+/// Returns an object or an array on several lines. `None` for any other value, and for one that is
+/// nested so deeply that it would grow too much.
+pub(super) fn indented(bytes: &[u8]) -> Option<String> {
     let text = str::from_utf8(bytes).ok()?.trim_ascii();
     if !text.starts_with(['{', '[']) || serde_json::from_str::<IgnoredAny>(text).is_err() {
         return None;
     }
-    let mut lines = Vec::new();
-    let mut line = String::new();
+    let mut lines = String::new();
     let mut depth = 0_usize;
     let mut previous = ' ';
     let mut letters = text.chars();
@@ -22,24 +22,20 @@ pub(super) fn indented(bytes: &[u8]) -> Option<Vec<String>> {
         let closes = matches!(letter, '}' | ']');
         depth = (depth + usize::from(has_opened)).saturating_sub(closes.into());
         if has_opened != closes || previous == ',' {
-            lines.push(std::mem::replace(
-                &mut line,
-                "  ".repeat(depth.min(MAX_INDENT)),
-            ));
+            lines.push('\n');
+            lines.push_str(&"  ".repeat(depth));
         }
-        if lines.len() == MAX_LINES {
-            line.push('…');
-            break;
+        if lines.len() > MAX_GROWTH * text.len() {
+            return None;
         }
-        line.push(letter);
+        lines.push(letter);
         match letter {
-            ':' => line.push(' '),
-            '"' => copy_string(&mut letters, &mut line),
+            ':' => lines.push(' '),
+            '"' => copy_string(&mut letters, &mut lines),
             _ => {}
         }
         previous = letter;
     }
-    lines.push(line);
     Some(lines)
 }
 
@@ -55,12 +51,11 @@ fn copy_string(letters: &mut impl Iterator<Item = char>, line: &mut String) {
     }
 }
 
-const MAX_LINES: usize = 200;
-const MAX_INDENT: usize = 20;
+const MAX_GROWTH: usize = 8;
 
 #[cfg(test)]
 mod tests {
-    use super::{MAX_LINES, indented};
+    use super::indented;
 
     #[test]
     fn only_the_white_space_between_tokens_changes() {
@@ -76,9 +71,9 @@ mod tests {
             r#"  "b": 1.50"#,
             "}",
         ];
-        assert_eq!(lines, wanted);
+        assert_eq!(lines, wanted.join("\n"));
         assert_eq!((indented(b"17"), indented(b"{a}")), (None, None));
         let deep = "[".repeat(100_000) + &"]".repeat(100_000);
-        assert_eq!(indented(deep.as_bytes()).unwrap().len(), MAX_LINES + 1);
+        assert_eq!(indented(deep.as_bytes()), None);
     }
 }

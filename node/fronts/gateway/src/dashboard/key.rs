@@ -1,178 +1,176 @@
-//! One key: what a reader sees, and what each replica has.
+//! One key: what a reader sees, the sort keys under it, and what each replica has.
+
+use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::json;
-use super::layout::{badge, prose};
-use crate::forms::Contents;
+use super::address::link;
+use super::contents::Extent;
+use super::keys::sort_keys;
+use super::layout::{badge, failure, prose};
+use super::names::{key_name, name};
+use super::ring::Place;
 use crate::problem::Problem;
 use crate::state::Gateway;
 use redis_front::{Contents as RedisContents, database_of};
-use starling::wire::{ReplicaState, RowState};
-use starling::{Inspection, Key, State};
+use starling::wire::{NOTHING_SHOWN, ReplicaState, RowState};
+use starling::{BucketProperties, Error, Inspection, Key, Kind, State};
 use views::Style;
 use views::bucket::BucketKind;
-use views::bytes::JsonBytes;
 use views::clock::wall;
-use views::text::{excerpt, format_age, format_ttl, path_text, quantity};
+use views::text::{format_age, format_ttl, milliseconds, path_text, quantity};
+
+/// The state of a key that exists, and the time that it has left.
+type Stored = (State, Option<Duration>);
 
 pub(super) async fn show(
     gateway: &Gateway,
     bucket: &str,
     key: &Key,
-    on_ring: &str,
+    extent: &Extent,
 ) -> Result<Markup, Problem> {
     let inspection = gateway.client.inspect(bucket, key).await?;
     let Inspection {
         bucket, replicas, ..
     } = &inspection;
-    let state = if bucket.is_strong() {
-        let found = gateway.client.strong(&bucket.name).get_with_ttl(key).await;
-        found.map(|found| {
-            let (found, ttl) = found.unzip();
-            let value = found.map(|found| found.value.to_vec().into());
-            (ttl.flatten(), State::Register(value))
-        })
-    } else {
-        // With the replicas that answer, so that the page also works below the quorum.
-        let answering = replicas
-            .iter()
-            .filter(|replica| replica.error.is_empty() && !replica.catching_up)
-            .count();
-        let r = u8::try_from(answering)
-            .unwrap_or(u8::MAX)
-            .clamp(1, bucket.r);
-        gateway
-            .client
-            .bucket(&bucket.name)
-            .state(key, bucket.kind)
-            .r(r)
-            .await
-            .map(|read| (read.ttl(), read.into_value()))
+    // With the replicas that answer, so that the page also works below the quorum.
+    let counts = |replica: &&ReplicaState| replica.error.is_empty() && !replica.catching_up;
+    let answering = u8::try_from(replicas.iter().filter(counts).count()).unwrap_or(u8::MAX);
+    // The r of a strong bucket is 0.
+    let r = answering.min(bucket.r).max(1);
+    let below = async {
+        match key.sort.is_empty() && !bucket.is_strong() {
+            true => sort_keys(gateway, bucket, key, "", r).await,
+            false => Ok(None),
+        }
     };
+    let (stored, below) = tokio::join!(read(gateway, bucket, key, r), below);
+    let only_has_sort_keys = matches!((&stored, &below), (Ok(None), Ok(Some(_))));
     Ok(html! {
         section.card {
             div.heading {
-                h2.name {
-                    bdi { (excerpt(&key.partition, WIDTH)) }
-                    @if !key.sort.is_empty() { " › " bdi { (excerpt(&key.sort, WIDTH)) } }
-                }
+                h2.name { (key_name(key)) }
                 span.muted {
-                    (BucketKind::of(bucket)) " · " a href=(on_ring) {
+                    (BucketKind::of(bucket)) " · "
+                    a href=(link("ring", &Place::of(&bucket.name, &key.partition))) {
                         "partition " (inspection.partition)
                     }
                 }
             }
-            @match state {
-                Ok((ttl, state)) => {
-                    @let of_front = database_of(&bucket.name).map(|_| state.clone());
-                    @match of_front.and_then(RedisContents::of_state) {
-                        Some(value) => (as_in_redis(&value)),
-                        None => (contents(&state.into())),
-                    }
+            @if r < bucket.r {
+                p.banner {
+                    "A read needs " (bucket.r) " replicas, and this page shows only "
+                    (quantity(r.into(), "replica")) ". Recent writes may be missing."
+                }
+            }
+            @match stored {
+                Ok(Some((state, ttl))) => {
+                    (contents(bucket, state, extent))
                     @if let Some(ttl) = ttl { p.muted { "Expires in " (format_ttl(ttl)) } }
                 },
+                Ok(None) if only_has_sort_keys => p { "Everything here has a sort key." },
+                Ok(None) => p { "This key does not exist." (absence_note(bucket)) },
                 Err(error) => p.banner { (prose(&error.to_string())) },
             }
         }
-        h2 { "Replicas" }
-        p.muted { (prose(&inspection.verdict)) }
-        div.columns { @for state in replicas { (replica(state)) } }
+        @match below {
+            Ok(list) => (list.unwrap_or_default()),
+            Err(problem) => (failure(&format!("Cannot list the sort keys: {}", problem.detail))),
+        }
+        @if !only_has_sort_keys {
+            h2 { "Replicas" }
+            p.muted { (prose(&inspection.verdict)) }
+            div.columns { @for state in replicas { (replica(state, extent)) } }
+        }
     })
 }
 
-fn as_in_redis(value: &RedisContents) -> Markup {
-    let entries = value.entries();
-    let shown = |bytes: &[u8]| text(&JsonBytes::of(bytes));
-    html! {
-        p.muted { "Redis type: " (value.type_name()) }
-        @match value {
-            RedisContents::String(string) => (block(&JsonBytes::of(string))),
-            RedisContents::Hash(_) | RedisContents::SortedSet(_) => dl.map {
-                @for (name, value) in entries.iter().take(SHOWN) {
-                    dt { (shown(name)) } dd { (shown(value.as_deref().unwrap_or_default())) }
-                }
-            },
-            RedisContents::Set(_) | RedisContents::List(_) => ul.entries {
-                @for (entry, _) in entries.iter().take(SHOWN) { li { (shown(entry)) } }
-            },
+/// Returns `None` if the key does not exist.
+async fn read(
+    gateway: &Gateway,
+    bucket: &BucketProperties,
+    key: &Key,
+    r: u8,
+) -> Result<Option<Stored>, Error> {
+    let client = &gateway.client;
+    if bucket.is_strong() {
+        let found = client.strong(&bucket.name).get_with_ttl(key).await?;
+        return Ok(
+            found.map(|(found, ttl)| (State::Register(Some(found.value.to_vec().into())), ttl))
+        );
+    }
+    let keys = client.bucket(&bucket.name);
+    let found = keys.state(key, bucket.kind).r(r).await?;
+    let exists = match found.value() {
+        // These kinds have the same state at 0 or off as without any write.
+        State::Counter(_) | State::Flag(_) | State::Estimate(_) => {
+            found.context().fingerprint() != Some(NOTHING_SHOWN)
         }
-        @if entries.len() > SHOWN { p.muted { "and " (entries.len() - SHOWN) " more" } }
+        state => state.is_something(),
+    };
+    let ttl = found.ttl();
+    Ok(exists.then(|| (found.into_value(), ttl)))
+}
+
+fn absence_note(bucket: &BucketProperties) -> &'static str {
+    match bucket.kind {
+        _ if bucket.is_strong() => " A lease with this name would appear only in the replicas.",
+        Kind::Flag => " A flag that was turned off leaves nothing behind either.",
+        _ => "",
     }
 }
 
-fn contents(shown: &Contents) -> Markup {
-    let items = shown.items.iter().flatten().map(|item| &item.item);
-    let entries: Vec<_> = shown.elements.iter().flatten().chain(items).collect();
-    let values = shown.values.as_deref().unwrap_or_default();
-    let fields = shown.fields.as_deref().unwrap_or_default();
-    let number = shown
-        .number
-        .clone()
-        .or_else(|| Some(if shown.enabled? { "on" } else { "off" }.to_owned()));
-    let all = entries.len() + values.len() + fields.len();
+fn contents(bucket: &BucketProperties, state: State, extent: &Extent) -> Markup {
+    if matches!(extent, Extent::Whole) && state.size() > MAX_WHOLE {
+        return failure(TOO_LARGE);
+    }
+    let of_front = database_of(&bucket.name).map(|_| state.clone());
+    if let Some(value) = of_front.and_then(RedisContents::of_state) {
+        return extent.as_in_redis(&value);
+    }
+    let is_zero = state == State::Counter(0);
     html! {
-        @if values.len() > 1 {
-            p { (badge(Style::Warning, &quantity(values.len() as u64, "sibling"))) }
-        }
-        @if !values.is_empty() {
-            div.siblings { @for value in values.iter().take(SHOWN) { (block(value)) } }
-        }
-        @if !entries.is_empty() {
-            ul.entries { @for entry in entries.iter().take(SHOWN) { li { (text(entry)) } } }
-        }
-        @if !fields.is_empty() {
-            dl.map {
-                @for field in fields.iter().take(SHOWN) {
-                    dt { (text(&field.name)) " " span.muted { (field.kind) } }
-                    dd { (contents(&field.contents)) }
-                }
-            }
-        }
-        @if all > SHOWN { p.muted { "and " (all - SHOWN) " more" } }
-        @match number {
-            Some(number) => p.number { (number) },
-            None if all == 0 => p.muted { "It holds nothing." },
-            None => {}
-        }
+        (extent.contents(&state.into()))
+        @if is_zero { p.muted { "A counter that was reset or deleted also shows 0." } }
     }
 }
 
-fn replica(replica_state: &ReplicaState) -> Markup {
-    let (style, state) = match replica_state {
-        _ if !replica_state.error.is_empty() => (Style::Error, "no answer".to_owned()),
-        _ if replica_state.catching_up => (Style::Warning, "catching up".to_owned()),
-        _ if !replica_state.lacks.is_empty() => (Style::Warning, "behind".to_owned()),
-        _ => (Style::Good, "up to date".to_owned()),
+fn replica(replica: &ReplicaState, extent: &Extent) -> Markup {
+    let (style, state) = match replica {
+        _ if !replica.error.is_empty() => (Style::Error, "no answer"),
+        _ if replica.catching_up => (Style::Warning, "catching up"),
+        _ if !replica.lacks.is_empty() => (Style::Warning, "behind"),
+        _ if replica.rows.is_empty() => (Style::Dim, "has nothing"),
+        _ => (Style::Good, "up to date"),
     };
     html! {
         section.card.replica {
-            div.heading { h3 { (replica_state.name) } (badge(style, &state)) }
-            @if !replica_state.error.is_empty() { p.muted { (replica_state.error) } }
-            @if !replica_state.lacks.is_empty() {
-                p { "Lacks " (excerpt(replica_state.lacks.join(", ").as_bytes(), WIDTH)) }
+            div.heading { h3 { (replica.name) } (badge(style, state)) }
+            @if !replica.error.is_empty() { p.muted { (replica.error) } }
+            @if !replica.lacks.is_empty() {
+                p { "Lacks " (extent.first(&replica.lacks, ROWS).join(", ")) }
+                (extent.rest(replica.lacks.len(), ROWS, "more version"))
             }
-            @for one in replica_state.rows.iter().take(ROWS) { (row(one)) }
-            @if replica_state.rows.len() > ROWS {
-                p.muted { "and " (quantity((replica_state.rows.len() - ROWS) as u64, "more row")) }
-            }
+            @for one in extent.first(&replica.rows, ROWS) { (row(one, extent)) }
+            (extent.rest(replica.rows.len(), ROWS, "more row"))
         }
     }
 }
 
-fn row(row: &RowState) -> Markup {
-    let now_ms = u64::try_from(wall().as_millis()).unwrap_or(u64::MAX);
+fn row(row: &RowState, extent: &Extent) -> Markup {
+    let now_ms = milliseconds(wall());
     html! {
         @if !row.path.is_empty() || !row.part.is_empty() {
             p.name {
-                bdi { (excerpt(path_text(&row.path).as_bytes(), WIDTH)) }
-                " " (row.leaf) " " bdi { (excerpt(&row.part, 80)) }
+                @if !row.path.is_empty() { (name(path_text(&row.path).as_bytes())) " " }
+                (row.leaf)
+                @if !row.part.is_empty() { " " (name(&row.part)) }
             }
         }
         div.siblings {
-            @for version in row.versions.iter().take(SHOWN) {
+            @for version in extent.first(&row.versions, ROWS) {
                 div {
-                    @if !version.body.is_empty() { pre { (excerpt(&version.body, WIDTH)) } }
+                    @if !version.body.is_empty() { (extent.text(&version.body)) }
                     small.muted {
                         (version.dot) " · " (format_age(now_ms.saturating_sub(version.hlc_ms))) " \
                             ago"
@@ -183,25 +181,13 @@ fn row(row: &RowState) -> Markup {
                 }
             }
         }
+        (extent.rest(row.versions.len(), ROWS, "more version"))
     }
 }
 
-fn block(value: &JsonBytes) -> Markup {
-    html! {
-        pre {
-            @match json::indented(&value.decode().unwrap_or_default()) {
-                Some(lines) => @for line in lines { (excerpt(line.as_bytes(), WIDTH)) "\n" },
-                None => (text(value)),
-            }
-        }
-    }
-}
-
-fn text(bytes: &JsonBytes) -> Markup {
-    html! { bdi { (excerpt(&bytes.decode().unwrap_or_default(), WIDTH)) } }
-}
-
-/// The most characters of a key or a value, entries of a key, and rows of a replica.
-const WIDTH: usize = 600;
-const SHOWN: usize = 100;
+/// The most rows of a replica, and versions of a row.
 const ROWS: usize = 20;
+/// Escapes and indentation make a page several times as large as the contents.
+const MAX_WHOLE: usize = 8 << 20;
+const TOO_LARGE: &str =
+    "This key holds more than 8 MiB, which is too much for a page. Read it with `starling get`.";

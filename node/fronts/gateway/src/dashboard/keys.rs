@@ -1,252 +1,320 @@
 //! Browses the buckets and their keys.
 
-use axum::extract::{Query, State};
+use std::ops::Not;
+
+use axum::extract::State;
 use axum::response::Response;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
-use super::find::{self, Search};
-use super::key;
-use super::layout::{self, prose};
+use super::address::{
+    Address, bucket_options, encoding_field, filled, fits_input, known_buckets, link, wrong_address,
+};
+use super::contents::Extent;
+use super::layout::{self, failure, prose};
+use super::names::{key_list, name};
+use super::{find, key};
 use crate::api::list_keys;
 use crate::forms::Encoding;
 use crate::problem::Problem;
 use crate::rights::{Asker, check_bucket};
 use crate::state::{Gateway, Shared};
-use listener::Access;
-use starling::{ClusterMap, Key};
-use views::bucket::BucketKind;
+use listener::{Access, User};
+use starling::{BucketProperties, Key, Kind};
+use views::bucket::BucketView;
 use views::bytes::hex;
-use views::text::excerpt;
 
-/// What the parameters of a page choose.
-#[derive(Debug, Default, Serialize, Deserialize)]
+/// The parameters of the page. An empty one chooses nothing.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Choice {
-    pub(super) bucket: Option<String>,
-    pub(super) key: Option<String>,
-    sort: Option<String>,
-    encoding: Option<Encoding>,
-    cursor: Option<String>,
+    pub(super) bucket: String,
+    pub(super) key: String,
+    sort: String,
+    pub(super) encoding: Option<Encoding>,
     /// Lists the sort keys of `key` that begin with `sort`.
-    find: Option<bool>,
+    #[serde(skip_serializing_if = "Not::not")]
+    find: bool,
+    /// Shows all contents of the key.
+    #[serde(skip_serializing_if = "Not::not")]
+    whole: bool,
+    /// The index to search. The parameters below are those of a find in the API.
+    pub(super) field: String,
+    pub(super) members: String,
+    pub(super) value: String,
+    pub(super) prefix: String,
+    pub(super) from: String,
+    pub(super) to: String,
+    pub(super) within: String,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) as_text: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) descending: bool,
+    pub(super) cursor: String,
+}
+
+/// The subjects of the page.
+#[derive(Debug, Clone, Copy)]
+enum Subject {
+    Buckets,
+    Listing,
+    Search,
+    SortKeys,
+    Key,
 }
 
 impl Choice {
     pub(super) fn of(bucket: &str, key: Option<&Key>) -> Self {
         let mut choice = Self {
-            bucket: Some(bucket.to_owned()),
+            bucket: bucket.to_owned(),
             ..Self::default()
         };
         if let Some(key) = key {
-            let text = |bytes| str::from_utf8(bytes).ok().map(str::to_owned);
-            choice.key = text(&key.partition);
-            choice.sort = text(&key.sort);
-            if choice.key.is_none() || choice.sort.is_none() {
-                choice.key = Some(hex(&key.partition));
-                choice.sort = Some(hex(&key.sort));
-                choice.encoding = Some(Encoding::Hex);
-            }
+            let is_text = fits_input(&key.partition) && fits_input(&key.sort);
+            let written = |bytes: &[u8]| match is_text {
+                true => String::from_utf8_lossy(bytes).into_owned(),
+                false => hex(bytes),
+            };
+            choice.key = written(&key.partition);
+            choice.sort = written(&key.sort);
+            choice.encoding = (!is_text).then_some(Encoding::Hex);
         }
         choice
     }
 
-    /// An empty field of a form chooses no key.
-    pub(super) fn key(&self) -> Result<Option<Key>, Problem> {
-        let partition = self.key.as_deref().filter(|key| !key.is_empty());
-        partition
-            .map(|partition| {
-                self.encoding
-                    .unwrap_or_default()
-                    .key(partition, self.sort.as_deref())
-            })
-            .transpose()
+    pub(super) fn link(&self) -> String {
+        link("keys", self)
     }
 
-    pub(super) fn link(&self, path: &str) -> String {
-        format!("{path}?{}", query_of(self))
+    /// Returns the next page, if a cursor leads to one.
+    pub(super) fn resumed(&self, cursor: Option<String>) -> Option<Self> {
+        cursor.map(|cursor| Self {
+            cursor,
+            ..self.clone()
+        })
     }
-}
 
-/// Returns the parameters of a page as the query of a link.
-#[expect(
-    clippy::expect_used,
-    reason = "a link without them would show another page"
-)]
-pub(super) fn query_of(parameters: &impl Serialize) -> String {
-    serde_urlencoded::to_string(parameters).expect("parameters are texts, numbers and flags")
+    fn key(&self) -> Result<Key, Problem> {
+        let encoding = self.encoding.unwrap_or_default();
+        encoding.key(&self.key, Some(&self.sort))
+    }
+
+    /// Refuses a parameter that has no effect beside the others.
+    fn subject(&self) -> Result<Subject, Problem> {
+        let pairs = filled(self);
+        let names = pairs.iter().filter_map(|pair| pair.split('=').next());
+        let mut names = names.filter(|name| !["bucket", "encoding"].contains(name));
+        let is_search = names.clone().any(|name| SEARCH.contains(&name));
+        let (subject, known, words): (_, &[&str], _) = match self {
+            _ if self.bucket.is_empty() => (Subject::Buckets, &["find"], "without `bucket`"),
+            _ if self.key.is_empty() && is_search => (Subject::Search, &SEARCH, "in a search"),
+            _ if self.key.is_empty() => (Subject::Listing, &["sort", "find"], "without `key`"),
+            _ if self.find => (Subject::SortKeys, &["key", "sort", "find"], "with `find`"),
+            _ => (Subject::Key, &["key", "sort", "whole"], "with `key`"),
+        };
+        let has_pages = !matches!(subject, Subject::Buckets | Subject::Key);
+        match names.find(|&name| !(known.contains(&name) || has_pages && name == "cursor")) {
+            Some(name) => Err(wrong_address(&format!("`{name}` has no effect {words}"))),
+            None => Ok(subject),
+        }
+    }
 }
 
 pub(super) async fn page(
     State(gateway): Shared,
     user: Asker,
-    Query(choice): Query<Choice>,
-    Query(search): Query<Search>,
-) -> Response {
-    if choice.bucket.is_none() {
-        // Without an answer, the buckets that are known will do.
-        gateway.client.refresh().await.ok();
-    }
+    Address(choice): Address<Choice>,
+) -> Result<Response, Problem> {
+    let subject = choice.subject()?;
+    let mut listed = None;
+    let shown = match subject {
+        Subject::Buckets => match gateway.buckets().await {
+            Ok(buckets) => Ok(tiles(listed.insert(buckets))),
+            Err(error) => Err(error.into()),
+        },
+        _ => Box::pin(in_bucket(&gateway, &user, &choice, subject)).await,
+    };
     let map = gateway.client.topology();
-    let is_text = choice.encoding != Some(Encoding::Hex);
-    let mut chosen = choice.bucket.iter();
-    let allowed = chosen.try_for_each(|bucket| check_bucket(&user, bucket, Access::Read));
-    let shown = match (&choice.bucket, allowed.and_then(|()| choice.key())) {
-        (None, _) => buckets(&map),
-        (Some(_), Err(problem)) => failure(&problem),
-        (Some(_), Ok(None)) if choice.sort.as_ref().is_some_and(|sort| !sort.is_empty()) => {
-            layout::failure(NEEDS_KEY)
+    let view = gateway.monitor.view();
+    let buckets = match &listed {
+        Some(listed) => listed.iter().map(|bucket| bucket.name.as_str()).collect(),
+        None => known_buckets(&map, &view),
+    };
+    let typed = match choice.key() {
+        Ok(key) if !fits_input(&key.partition) || !fits_input(&key.sort) => {
+            Choice::of(&choice.bucket, Some(&key))
         }
-        (Some(bucket), Ok(None)) => {
-            let cursor = choice.cursor.as_deref();
-            let keys = async {
-                if search.field.is_empty() {
-                    listing(&gateway, bucket, cursor).await
-                } else {
-                    find::hits(&gateway, bucket, &search, cursor).await
-                }
-            };
-            let (form, keys) = tokio::join!(find::form(&gateway, bucket, &search), keys);
-            html! { (form.unwrap_or_default()) (keys.unwrap_or_else(|error| failure(&error))) }
-        }
-        (Some(bucket), Ok(Some(key))) if choice.find == Some(true) => {
-            sort_keys(&gateway, bucket, &key, choice.cursor.as_deref())
-                .await
-                .unwrap_or_else(|error| failure(&error))
-        }
-        (Some(bucket), Ok(Some(key))) => {
-            let shown = key::show(&gateway, bucket, &key, &choice.link("ring")).await;
-            html! { div #key data-live { (shown.unwrap_or_else(|error| failure(&error))) } }
-        }
+        Ok(_) | Err(_) => choice,
     };
     let main = html! {
         h1 { "Keys" }
-        form.card.fields action="keys" {
-            (bucket_field(&map, choice.bucket.as_deref()))
-            label.grow {
-                "Key"
-                input name="key" value=[choice.key.as_ref().filter(|_| is_text)] placeholder="All \
-                    keys";
-            }
-            label { "Sort key" input name="sort" value=[choice.sort.as_ref().filter(|_| is_text)]; }
+        form.card.fields action="keys" autocomplete="off" {
+            label { "Bucket" select name="bucket" { (bucket_options(buckets, &typed.bucket)) } }
+            label.grow { "Key" input name="key" value=(typed.key) placeholder="All keys"; }
+            label { "Sort key" input name="sort" value=(typed.sort); }
+            (encoding_field(typed.encoding))
             button.primary { "Show" }
             button #find name="find" value="true" { "Find by prefix" }
         }
-        (shown)
+        (or_failure(shown))
     };
-    layout::page("Keys", &user, &gateway.monitor.view(), &main)
+    Ok(layout::page("Keys", &user, &view, &main))
 }
 
-pub(super) fn bucket_field(map: &ClusterMap, chosen: Option<&str>) -> Markup {
-    html! {
-        label {
-            "Bucket"
-            select name="bucket" {
-                @for bucket in map.buckets() {
-                    option selected[chosen == Some(&bucket.name)] { (bucket.name) }
-                }
-            }
-        }
-    }
-}
-
-fn buckets(map: &ClusterMap) -> Markup {
-    html! {
-        section.card {
-            h2 { "Buckets" }
-            @if map.buckets().next().is_none() {
-                p.muted { (prose("There are no buckets yet. Create one with `starling bucket \
-                    create`.")) }
-            }
-            ul.tiles {
-                @for bucket in map.buckets() {
-                    li {
-                        a href=(Choice::of(&bucket.name, None).link("keys")) { (bucket.name) }
-                        span.muted { (BucketKind::of(bucket)) ", n = " (bucket.n) }
-                    }
-                }
-            }
-        }
-    }
-}
-
-async fn listing(gateway: &Gateway, bucket: &str, cursor: Option<&str>) -> Result<Markup, Problem> {
-    let (mut keys, cursor) =
-        list_keys(gateway.client.bucket(bucket).keys(), cursor, PAGE.into()).await?;
-    keys.sort();
-    let more = cursor.is_some().then(|| Choice {
-        cursor,
-        ..Choice::of(bucket, None)
-    });
-    let more = more.map(|more| more.link("keys"));
-    Ok(html! { section.card { h2 { "Some keys of " (bucket) } (names(bucket, &keys, more)) } })
-}
-
-/// Lists the keys with one partition key whose sort keys begin with a prefix.
-async fn sort_keys(
+async fn in_bucket(
     gateway: &Gateway,
-    bucket: &str,
-    prefix: &Key,
-    cursor: Option<&str>,
+    user: &User,
+    choice: &Choice,
+    subject: Subject,
 ) -> Result<Markup, Problem> {
-    let properties = gateway.bucket(bucket).await?;
-    if properties.is_strong() {
-        return Err(Problem::bad_request(
-            "Strong keys have no order, so they cannot be found by a prefix.",
-        ));
-    }
-    let scan = gateway
-        .client
-        .bucket(bucket)
-        .scan_states(&prefix.partition, properties.kind);
-    let scan = scan.prefix(&prefix.sort).page_size(PAGE.into());
-    let mut scan = cursor
-        .into_iter()
-        .fold(scan, |scan, cursor| scan.resume(cursor));
-    let mut keys = Vec::new();
-    while keys.len() < PAGE.into()
-        && let Some(entry) = scan.try_next().await?
-    {
-        keys.push(entry.key);
-    }
-    let more = scan.cursor().map(|cursor| Choice {
-        cursor: Some(cursor),
-        find: Some(true),
-        ..Choice::of(bucket, Some(prefix))
-    });
-    let more = more.map(|more| more.link("keys"));
-    Ok(html! {
-        section.card {
-            h2 { "Sort keys of " bdi { (excerpt(&prefix.partition, 80)) } }
-            (names(bucket, &keys, more))
-            @if keys.is_empty() { p.muted { (NEEDS_KEY) } }
+    let bucket = &choice.bucket;
+    check_bucket(user, bucket, Access::Read)?;
+    let key = choice.key()?;
+    Ok(match subject {
+        Subject::Buckets | Subject::Listing => {
+            let (indexes, keys) =
+                tokio::join!(find::indexes(gateway, bucket), listing(gateway, choice));
+            // The keys below the form report an outage.
+            html! { (find::form(&indexes.unwrap_or_default(), choice)) (or_failure(keys)) }
+        }
+        Subject::Search => {
+            let indexes = find::indexes(gateway, bucket).await?;
+            let hits = find::hits(gateway, &indexes, choice).await;
+            html! { (find::form(&indexes, choice)) (or_failure(hits)) }
+        }
+        Subject::SortKeys => {
+            let bucket = gateway.bucket(bucket).await?;
+            if bucket.is_strong() {
+                return Err(Problem::bad_request(UNORDERED));
+            }
+            match sort_keys(gateway, &bucket, &key, &choice.cursor, bucket.r).await? {
+                Some(list) => list,
+                None => html! { section.card { "No sort keys were found. " (NEEDS_KEY) } },
+            }
+        }
+        // All contents may be too large to be fetched each second.
+        Subject::Key if choice.whole => {
+            let shown = key::show(gateway, bucket, &key, &Extent::Whole).await?;
+            html! {
+                p.muted {
+                    "This page shows all contents, and is not updated. "
+                    a href=(Choice::of(bucket, Some(&key)).link()) { "Back to the live view" }
+                }
+                div #key { (shown) }
+            }
+        }
+        Subject::Key => {
+            let whole = Choice {
+                whole: true,
+                ..Choice::of(bucket, Some(&key))
+            };
+            let shown = key::show(gateway, bucket, &key, &Extent::Beginning(whole.link())).await;
+            html! { div #key data-live { (or_failure(shown)) } }
         }
     })
 }
 
-/// Lists keys, with the link to the next page if there are `more`.
-pub(super) fn names(bucket: &str, keys: &[Key], more: Option<String>) -> Markup {
+fn tiles(buckets: &[BucketView]) -> Markup {
     html! {
-        @if keys.is_empty() { p.muted { "No keys were found." } }
-        ul.names {
-            @for key in keys {
-                li {
-                    a href=(Choice::of(bucket, Some(key)).link("keys")) {
-                        bdi { (excerpt(&key.partition, 80)) }
-                        @if !key.sort.is_empty() {
-                            span.muted { " › " bdi { (excerpt(&key.sort, 80)) } }
-                        }
+        section.card {
+            h2 { "Buckets" }
+            @if buckets.is_empty() {
+                p.muted { (prose("There are no buckets yet. Create one with `starling bucket \
+                    create`.")) }
+            }
+            ul.tiles {
+                @for bucket in buckets {
+                    li {
+                        a href=(Choice::of(&bucket.name, None).link()) { (bucket.name) }
+                        span.muted { (bucket.kind) ", n = " (bucket.n) }
                     }
                 }
             }
         }
-        @if let Some(more) = more { a.button href=(more) { "More keys" } }
     }
 }
 
-fn failure(problem: &Problem) -> Markup {
-    layout::failure(&problem.detail)
+async fn listing(gateway: &Gateway, choice: &Choice) -> Result<Markup, Problem> {
+    if !choice.sort.is_empty() {
+        return Err(Problem::bad_request(NEEDS_KEY));
+    }
+    let bucket = &choice.bucket;
+    let cursor = Some(choice.cursor.as_str()).filter(|cursor| !cursor.is_empty());
+    let (mut keys, cursor) =
+        list_keys(gateway.client.bucket(bucket).keys(), cursor, PAGE.into()).await?;
+    keys.sort();
+    let more = choice.resumed(cursor);
+    Ok(html! {
+        section.card { h2 { "Some keys of " (bucket) } (key_list(bucket, &keys, more.as_ref())) }
+    })
+}
+
+/// Lists the keys with one partition key whose sort keys begin with a prefix. Returns `None` if no
+/// such key has a sort key.
+pub(super) async fn sort_keys(
+    gateway: &Gateway,
+    bucket: &BucketProperties,
+    prefix: &Key,
+    cursor: &str,
+    r: u8,
+) -> Result<Option<Markup>, Problem> {
+    let keys = gateway.client.bucket(&bucket.name);
+    let scan = keys.scan_states(&prefix.partition, bucket.kind).r(r);
+    let mut scan = scan.prefix(&prefix.sort).page_size(PAGE.into());
+    if !cursor.is_empty() {
+        scan = scan.resume(cursor);
+    }
+    let mut keys = Vec::new();
+    while keys.len() < PAGE.into() {
+        match scan.try_next().await {
+            Ok(Some(entry)) => keys.push(entry.key),
+            Ok(None) => break,
+            // A key that is too large to be read must not hide the others.
+            Err(error) => keys.push(error.key().cloned().ok_or(error)?),
+        }
+    }
+    let first_page = Choice {
+        find: true,
+        ..Choice::of(&bucket.name, Some(prefix))
+    };
+    let partition = Choice::of(&bucket.name, Some(&Key::new(&prefix.partition, "")));
+    let search = Choice {
+        key: String::new(),
+        within: partition.key.clone(),
+        ..partition
+    };
+    let more = first_page.resumed(scan.cursor());
+    Ok(keys.iter().any(|key| !key.sort.is_empty()).then(|| {
+        html! {
+            section.card {
+                div.heading {
+                    h2 { "Sort keys of " (name(&prefix.partition)) }
+                    @if bucket.kind == Kind::Map {
+                        a #within href=(search.link()) { "Search within this key" }
+                    }
+                }
+                (key_list(&bucket.name, &keys, more.as_ref()))
+            }
+        }
+    }))
+}
+
+fn or_failure(shown: Result<Markup, Problem>) -> Markup {
+    shown.unwrap_or_else(|problem| failure(&problem.detail))
 }
 
 pub(super) const PAGE: u16 = 60;
+const SEARCH: [&str; 9] = [
+    "field",
+    "members",
+    "value",
+    "prefix",
+    "from",
+    "to",
+    "within",
+    "as_text",
+    "descending",
+];
+const UNORDERED: &str = "Strong keys have no order, so they cannot be found by a prefix.";
 const NEEDS_KEY: &str = "Only sort keys can be found by a prefix, because keys are placed by their \
                          hash: give the whole key, and the beginning of the sort key.";

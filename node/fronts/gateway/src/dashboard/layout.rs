@@ -1,19 +1,22 @@
 //! What all pages have in common.
 
-use axum::http::StatusCode;
+use axum::http::header::CONTENT_LENGTH;
+use axum::http::{StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
 use crate::monitor::View;
+use crate::problem::Problem;
 use common::health::Verdict;
 use listener::User;
 use views::Style;
 use views::status::{MemberSummary, Summary};
 use views::text::{format_age, milliseconds};
 
-/// Returns a whole page.
+/// Returns a whole page. `root` leads from its address to that of the first page.
 pub(super) fn document(
     status: StatusCode,
+    root: &str,
     title: &str,
     header: &Markup,
     main: &Markup,
@@ -25,19 +28,25 @@ pub(super) fn document(
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) " · Starling" }
-                link rel="icon" href="assets/icon.svg";
-                link rel="stylesheet" href="assets/style.css";
-                script type="module" src="assets/live.js" {}
+                link rel="icon" href={ (root) "assets/icon.svg" };
+                link rel="stylesheet" href={ (root) "assets/style.css" };
+                script type="module" src={ (root) "assets/live.js" } {}
             }
             body {
                 a.skip href="#main" { "Skip to the content" }
                 header {
-                    span.brand { img src="assets/icon.svg" alt=""; "Starling" }
+                    span.brand { img src={ (root) "assets/icon.svg" } alt=""; "Starling" }
                     (header)
                 }
                 p #offline .banner role="alert" hidden {
-                    "This page is out of date: the gateway does not answer, or the session has \
-                     ended."
+                    "This page is out of date: the gateway does not answer."
+                }
+                p #ended .banner role="alert" hidden {
+                    "This page is out of date: your session has ended. "
+                    a href="" { "Sign in again" }
+                }
+                p #paused .banner role="status" hidden {
+                    "Updates are paused, so that the link under the pointer or the focus stays."
                 }
                 main #main { (main) }
             }
@@ -62,7 +71,41 @@ pub(super) fn page(title: &str, user: &User, view: &View, main: &Markup) -> Resp
             button { "Sign out" }
         }
     };
-    document(StatusCode::OK, title, &header, main)
+    document(StatusCode::OK, "./", title, &header, main)
+}
+
+/// Gives a response a page about a problem as its body.
+pub(crate) fn fill_with_problem(response: &mut Response, address: &Uri, problem: &Problem) {
+    let (title, detail) = match problem.is("no_route") {
+        true => ("No such page", "The dashboard has no page at this address."),
+        false => ("Refused", problem.detail.as_str()),
+    };
+    let root = root_of(address);
+    let main = html! {
+        section.card.narrow {
+            h1 { (title) }
+            (failure(detail))
+            a href=(root) { "Go to the overview" }
+        }
+    };
+    let (head, body) = document(problem.status(), &root, title, &html! {}, &main).into_parts();
+    response.headers_mut().remove(CONTENT_LENGTH);
+    response.headers_mut().extend(head.headers);
+    *response.body_mut() = body;
+}
+
+/// Returns the relative link from an address to the first page. A mistyped one may lie deeper.
+pub(super) fn root_of(address: &Uri) -> String {
+    match address.path().matches('/').count() {
+        0 | 1 => "./".to_owned(),
+        slashes => "../".repeat(slashes - 1),
+    }
+}
+
+/// Returns whether a relative link leads to one of the pages.
+pub(super) fn is_page(link: &str) -> bool {
+    let path = link.split('?').next().unwrap_or_default();
+    link.bytes().all(|byte| byte.is_ascii_graphic()) && PAGES.iter().any(|page| page.1 == path)
 }
 
 pub(super) fn verdict(view: &View) -> (Style, &'static str) {
@@ -96,6 +139,10 @@ pub(super) fn with_summary(view: &View, show: impl FnOnce(&Summary) -> Markup) -
             None => {}
         }
     }
+}
+
+pub(super) fn plan_notice() -> Markup {
+    prose("A plan is staged. Nothing moves before `starling ring apply`.")
 }
 
 pub(super) fn failure(message: &str) -> Markup {

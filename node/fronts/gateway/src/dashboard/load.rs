@@ -4,14 +4,19 @@ use axum::extract::State;
 use axum::response::Response;
 use maud::{Markup, html};
 
-use super::keys::Choice;
+use super::address::{Address, NoParameters};
 use super::layout::{self, failure, prose};
+use super::names::key_link;
 use crate::rights::Asker;
 use crate::state::Shared;
 use listener::Access;
 use views::traffic::{KeyLoad, Load, Rates, Traffic};
 
-pub(super) async fn page(State(gateway): Shared, user: Asker) -> Response {
+pub(super) async fn page(
+    State(gateway): Shared,
+    user: Asker,
+    _: Address<NoParameters>,
+) -> Response {
     let tables = match Traffic::collect(&gateway.client, ROWS).await {
         Ok(mut traffic) => {
             let keys = traffic.keys.iter_mut();
@@ -51,13 +56,10 @@ fn tables(traffic: &Traffic) -> Markup {
 }
 
 fn key_cells(hot: &KeyLoad) -> Markup {
-    let link = hot
-        .to_key()
-        .map(|key| Choice::of(&hot.bucket, Some(&key)).link("keys"));
     html! {
         td.name {
-            @match link {
-                Some(link) => a href=(link) { bdi { (hot.key_text()) } },
+            @match hot.to_key() {
+                Some(key) => (key_link(&hot.bucket, &key)),
                 None => span.muted title="It needs the right `read`." { (hot.key_text()) },
             }
         }

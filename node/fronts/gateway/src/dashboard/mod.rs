@@ -1,7 +1,9 @@
 //! The dashboard. Its pages are rendered here by `maud`, which escapes all text. One small script
 //! fetches the page again each second, and replaces the parts that are marked as live.
 
+mod address;
 mod buckets;
+mod contents;
 mod demo;
 mod find;
 mod json;
@@ -10,6 +12,7 @@ mod keys;
 mod layout;
 mod load;
 mod login;
+mod names;
 mod nodes;
 mod overview;
 mod plot;
@@ -22,7 +25,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::routing::{get, post};
 
 use crate::state::Gateway;
-pub(crate) use login::login_page;
+pub(crate) use layout::fill_with_problem;
+pub(crate) use login::ask_to_sign_in;
 
 pub(crate) fn router(is_demo: bool) -> Router<Arc<Gateway>> {
     let asset =

@@ -5,6 +5,7 @@ use axum::response::Response;
 use bytesize::ByteSize;
 use maud::{Markup, html};
 
+use super::address::{Address, NoParameters};
 use super::layout::{self, badge, member_badge, with_summary};
 use super::plot;
 use crate::monitor::View;
@@ -16,7 +17,11 @@ use views::clock::wall;
 use views::status::MemberSummary;
 use views::text::{format_age, group_digits, quantity};
 
-pub(super) async fn page(State(gateway): Shared, user: Asker) -> Response {
+pub(super) async fn page(
+    State(gateway): Shared,
+    user: Asker,
+    _: Address<NoParameters>,
+) -> Response {
     let view = gateway.monitor.view();
     let cards = with_summary(&view, |summary| {
         html! {
@@ -42,12 +47,33 @@ fn card(view: &View, member: &MemberSummary) -> Markup {
         section.card id={ "node-" (status.node) } {
             div.heading { h2 { (status.name) } (member_badge(view, member)) }
             p.muted { "zone " (member.zone) " · " (status.address) }
+            @if member.is_missing {
+                p.banner {
+                    "Start this node if its process has exited. If it is running, check its log \
+                     and its network."
+                }
+            }
             div.heading {
                 span { "Phi " strong { (phi) } } span.muted { "suspected above " (threshold) }
             }
             (plot::against(view, threshold, &|sample| sample.phi.get(&status.node).copied()))
             dl.facts {
-                dt { "Lacks" } dd { (group_digits(member.lag)) " writes" }
+                @if member.is_missing {
+                    dt { "Silent for" }
+                    dd {
+                        @match member.silent_ms {
+                            Some(ms) => { "at least " (format_age(ms)) },
+                            None => "unknown",
+                        }
+                    }
+                }
+                dt { "Lacks" }
+                dd {
+                    @match member.lag {
+                        Some(writes) => (quantity(writes, "write")),
+                        None => "unknown",
+                    }
+                }
                 dt { "Vnodes" } dd { (status.vnodes) }
                 @if status.reachable {
                     @let cpu = view.samples.back().and_then(|it| it.cpu.get(&status.node));

@@ -4,6 +4,7 @@ use axum::extract::State;
 use axum::response::Response;
 use maud::{Markup, html};
 
+use super::address::{Address, NoParameters};
 use super::layout::{self, badge, member_badge, prose, tone, verdict, with_summary};
 use super::{demo, plot};
 use crate::monitor::View;
@@ -14,7 +15,11 @@ use views::Style;
 use views::status::Summary;
 use views::text::quantity;
 
-pub(super) async fn page(State(gateway): Shared, user: Asker) -> Response {
+pub(super) async fn page(
+    State(gateway): Shared,
+    user: Asker,
+    _: Address<NoParameters>,
+) -> Response {
     let view = gateway.monitor.view();
     let is_outdated = view.outdated_for().is_some();
     let main = html! {
@@ -67,6 +72,9 @@ fn health(view: &View, summary: &Summary) -> Markup {
             }
             @if let Some(change) = &summary.change {
                 p { a href="ring" { "The ring is changing" } ": " (prose(change)) }
+            }
+            @if summary.has_plan {
+                p { (layout::plan_notice()) " " a href="ring" { "See what it moves" } }
             }
             @for note in &summary.notes { p.muted { (prose(note)) } }
         }

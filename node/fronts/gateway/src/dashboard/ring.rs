@@ -4,65 +4,116 @@ use std::collections::BTreeMap;
 use std::f64::consts::TAU;
 use std::fmt::Write;
 
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::response::Response;
 use maud::{Markup, html};
+use serde::{Deserialize, Serialize};
 
-use super::keys::{Choice, bucket_field};
-use super::layout::{self, badge, prose, with_summary};
+use super::address::{Address, bucket_options, encoding_field, fits_input, known_buckets};
+use super::keys::Choice;
+use super::layout::{self, badge, failure, prose, with_summary};
+use crate::forms::Encoding;
+use crate::problem::Problem;
 use crate::rights::Asker;
 use crate::state::Shared;
 use common::health::PartitionState;
-use ring::{BucketId, Layout, NodeId, PartitionId, ReplicaCount};
+use ring::{Layout, NodeId, PartitionId, ReplicaCount};
+use starling::{ClusterMap, Key};
 use views::Style;
 use views::status::{MemberSummary, Summary};
 
-/// The ring for the buckets with one n.
+/// The bucket whose ring is shown, and a key to locate in it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Place {
+    bucket: String,
+    key: String,
+    encoding: Option<Encoding>,
+}
+
+/// The ring of one bucket, or of all.
 struct Picture<'a> {
     summary: &'a Summary,
     n: ReplicaCount,
+    /// The health of each partition.
+    states: &'a [PartitionState],
+    /// Says whose health that is.
+    caption: String,
     /// A large ring is drawn by every so many partitions.
     step: usize,
     /// The partition of the typed key.
     marked: Option<PartitionId>,
 }
 
+impl Place {
+    pub(super) fn of(bucket: &str, partition_key: &[u8]) -> Self {
+        let choice = Choice::of(bucket, Some(&Key::new(partition_key, "")));
+        Self {
+            bucket: choice.bucket,
+            key: choice.key,
+            encoding: choice.encoding,
+        }
+    }
+
+    /// Returns the partition key, which is empty if there is none.
+    fn partition_key(&self) -> Result<Vec<u8>, Problem> {
+        self.encoding.unwrap_or_default().decode(&self.key)
+    }
+
+    fn picture<'a>(&self, summary: &'a Summary, map: &ClusterMap) -> Result<Picture<'a>, String> {
+        let bucket = &self.bucket;
+        let key = self.partition_key().map_err(|problem| problem.detail)?;
+        let (n, states, caption) = match summary.states_of(bucket) {
+            Some((group, states)) => (group.n, states, format!("the health of bucket {bucket}")),
+            None if !bucket.is_empty() => {
+                return Err(format!(
+                    "The status has no bucket {bucket}. A new bucket appears within seconds."
+                ));
+            }
+            None if !key.is_empty() => return Err(NEEDS_BUCKET.to_owned()),
+            None => {
+                let caption = "the worst health of any bucket".to_owned();
+                (summary.layout.n(), &summary.health.states, caption)
+            }
+        };
+        Ok(Picture {
+            summary,
+            n,
+            states,
+            caption,
+            step: states.len().div_ceil(MAX_CELLS).max(1),
+            marked: (!key.is_empty()).then(|| PartitionId(map.ring_partition(bucket, &key))),
+        })
+    }
+}
+
 pub(super) async fn page(
     State(gateway): Shared,
     user: Asker,
-    Query(choice): Query<Choice>,
+    Address(place): Address<Place>,
 ) -> Response {
     let view = gateway.monitor.view();
     let map = gateway.client.topology();
-    let bucket = choice.bucket.as_deref().and_then(|name| map.bucket(name));
-    let marked = bucket
-        .zip(choice.key().ok().flatten())
-        .map(|(bucket, key)| {
-            map.ring().partition(
-                map.ring()
-                    .token(BucketId::of_name(&bucket.name), &key.partition),
-            )
-        });
-    let picture = with_summary(&view, |summary| {
-        let n = bucket
-            .and_then(|bucket| ReplicaCount::new(bucket.n).ok())
-            .unwrap_or_else(|| summary.layout.n());
-        Picture {
-            summary,
-            n,
-            step: summary.health.states.len().div_ceil(MAX_CELLS).max(1),
-            marked,
-        }
-        .show()
+    let picture = with_summary(&view, |summary| match place.picture(summary, &map) {
+        Ok(picture) => picture.show(),
+        Err(message) => failure(&message),
     });
+    let typed = match place.partition_key() {
+        Ok(key) if !fits_input(&key) => Place::of(&place.bucket, &key),
+        Ok(_) | Err(_) => place,
+    };
     let main = html! {
         h1 { "Ring" }
-        form.card.fields action="ring" data-instant {
-            (bucket_field(&map, choice.bucket.as_deref()))
-            label.grow {
-                "Key"
-                input name="key" value=[choice.key.as_ref()] placeholder="Type a key";
+        form.card.fields action="ring" autocomplete="off" data-instant {
+            label {
+                "Bucket"
+                select name="bucket" {
+                    option value="" { "All buckets" }
+                    (bucket_options(known_buckets(&map, &view), &typed.bucket))
+                }
             }
+            label.grow { "Key" input name="key" value=(typed.key) placeholder="Type a key"; }
+            (encoding_field(typed.encoding))
             button.primary { "Locate" }
         }
         div #ring data-live { (picture) }
@@ -83,10 +134,7 @@ impl Picture<'_> {
             zones.entry(&member.zone).or_default().push((at, member));
         }
         html! {
-            @if summary.has_plan {
-                p.banner { (prose("A plan is staged. Nothing moves before `starling ring \
-                    apply`.")) }
-            }
+            @if summary.has_plan { p.banner { (layout::plan_notice()) } }
             @if let Some(change) = &summary.change {
                 p.banner { "The ring is changing: " (prose(change)) }
             }
@@ -95,13 +143,12 @@ impl Picture<'_> {
                     (self.wheel())
                     ul.legend {
                         @for (state, style, name) in STATES {
-                            @let count = summary.health.states
-                                .iter().filter(|&&found| found == state).count();
+                            @let count = self.states.iter().filter(|&&it| it == state).count();
                             @let style = if count == 0 { Style::Dim } else { style };
                             li { (badge(style, &format!("{count} {name}"))) }
                         }
                     }
-                    p.muted { "Outside: the health. Inside: the owners, in their order." }
+                    p.muted { "Outside: " (self.caption) ". Inside: the owners, in their order." }
                 }
                 section.card {
                     h2 { "Partitions by zone and owner" }
@@ -116,7 +163,10 @@ impl Picture<'_> {
 
     fn wheel(&self) -> Markup {
         let members = &self.summary.members;
-        let all = self.summary.health.states.len();
+        let all = self.states.len();
+        // Each region has n owners of its own.
+        let circles = usize::from(self.n) * self.summary.layout.regions().count();
+        let width = 60.0 / circles.max(4) as f64;
         let mut paths: BTreeMap<String, String> = BTreeMap::new();
         for (partition, state) in self.cells() {
             let turn = |radius| {
@@ -147,7 +197,6 @@ impl Picture<'_> {
                     at % COLOURS,
                     if is_up { "" } else { "absent" }
                 );
-                let width = 60.0 / f64::from(u8::from(self.n).max(4));
                 paths
                     .entry(class)
                     .or_default()
@@ -162,9 +211,11 @@ impl Picture<'_> {
             None => (all.to_string(), format!("partitions, n = {}", self.n)),
         };
         html! {
-            svg.wheel.dense[u8::from(self.n) > 4] viewBox="-170 -170 340 340" role="img"
+            svg.wheel viewBox="-170 -170 340 340" role="img"
                 aria-label={ (title) " " (subtitle) } {
-                @for (class, path) in paths { path class=(class) d=(path) {} }
+                @for (class, path) in paths {
+                    path class=(class) d=(path) stroke-width=(format!("{:.1}", 0.87 * width)) {}
+                }
                 @if let Some(partition) = self.marked {
                     @let degrees = 360.0 * (f64::from(partition.0) + 0.5) / all as f64;
                     path.pointer d="M0 -154l-7 -13h14zM0 -154V-70"
@@ -198,9 +249,8 @@ impl Picture<'_> {
         ]
         .map(|wanted| all.iter().filter(|pair| wanted.contains(pair)).count());
         let rank = self.marked.and_then(|partition| {
-            self.owners(&self.summary.layout, partition)
-                .iter()
-                .position(|&owner| owner == node)
+            let mut regions = self.summary.layout.owners_by_region(self.n, partition);
+            regions.find_map(|(_, owners)| owners.iter().position(|owner| owner == node))
         });
         html! {
             div.strip.lit[rank.is_some()] {
@@ -252,7 +302,7 @@ impl Picture<'_> {
     /// Returns the first partition of each cell, and the worst state in it.
     fn cells(&self) -> impl Iterator<Item = (PartitionId, PartitionState)> {
         let firsts = (0..).step_by(self.step).map(PartitionId);
-        let cells = self.summary.health.states.chunks(self.step);
+        let cells = self.states.chunks(self.step);
         firsts.zip(cells.filter_map(|cell| cell.iter().copied().min()))
     }
 
@@ -297,5 +347,6 @@ const STATES: [(PartitionState, Style, &str); 4] = [
     (PartitionState::BelowQuorum, Style::Error, "below quorum"),
     (PartitionState::Unavailable, Style::Error, "unavailable"),
 ];
+const NEEDS_BUCKET: &str = "Choose a bucket: the place of a key depends on it.";
 const MAX_CELLS: usize = 256;
 const COLOURS: usize = 8;
