@@ -63,6 +63,7 @@ impl Browser {
         ];
         let wanted = json!({
             "goog:chromeOptions": { "args": args }, "goog:loggingPrefs": { "browser": "WARNING" },
+            "acceptInsecureCerts": true,
         });
         let session = browser
             .call("", json!({ "capabilities": { "alwaysMatch": wanted } }))
@@ -83,20 +84,49 @@ impl Browser {
         .await
     }
 
-    /// Waits until the elements that a selector finds have a text.
-    pub(super) async fn shows(&self, selector: &str, text: &str) -> anyhow::Result<()> {
+    /// Returns the texts of the elements that a selector finds, with `|` between them.
+    pub(super) async fn text(&self, selector: &str) -> anyhow::Result<String> {
         let all = format!(
             "[...document.querySelectorAll({selector:?})].map(it => it.textContent).join('|')"
         );
-        until(&format!("{selector} shows {text}"), async || {
-            self.evaluate(&all)
+        Ok(serde_json::from_value(self.evaluate(&all).await?)?)
+    }
+
+    pub(super) async fn count(&self, selector: &str) -> anyhow::Result<Value> {
+        let count = format!("document.querySelectorAll({selector:?}).length");
+        self.evaluate(&count).await
+    }
+
+    /// Waits until the elements that a selector finds have a text.
+    pub(super) async fn shows(&self, selector: &str, text: &str) -> anyhow::Result<()> {
+        let has_text = async || {
+            self.text(selector)
                 .await
-                .ok()?
-                .as_str()?
-                .contains(text)
-                .then_some(())
+                .ok()
+                .filter(|it| it.contains(text))
+        };
+        let what = format!("{selector} shows {text}");
+        match until(&what, has_text).await {
+            Ok(_) => Ok(()),
+            Err(error) => Err(error.context(self.text("body").await?)),
+        }
+    }
+
+    /// Presses Enter on a button or a link, and waits for the next page.
+    pub(super) async fn submit(&self, selector: &str) -> anyhow::Result<()> {
+        self.evaluate("window.isLeft = true").await?;
+        self.press(selector, "\n").await?;
+        let has_loaded = "!window.isLeft && document.readyState === 'complete'";
+        until("the next page has loaded", async || {
+            self.evaluate(has_loaded).await.ok().filter(|it| it == true)
         })
         .await
+        .map(drop)
+    }
+
+    pub(super) async fn devtools(&self, command: &str, with: Value) -> anyhow::Result<Value> {
+        let body = json!({ "cmd": command, "params": with });
+        self.call("/goog/cdp/execute", body).await
     }
 
     /// Types into an element. `\n` is Enter, which also presses a button.
@@ -125,8 +155,7 @@ impl Browser {
     pub(super) async fn screenshot(&self, name: &str) -> anyhow::Result<()> {
         self.call("/window/rect", json!({ "width": 1_280, "height": 1_000 }))
             .await?;
-        let command = json!({ "cmd": "Page.captureScreenshot", "params": {} });
-        let picture = self.call("/goog/cdp/execute", command).await?;
+        let picture = self.devtools("Page.captureScreenshot", json!({})).await?;
         let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("screenshots");
         fs::create_dir_all(&directory)?;
         let bytes = STANDARD.decode(picture["data"].as_str().context("no picture")?)?;

@@ -49,7 +49,7 @@ async fn only_the_token_opens_the_api_and_other_sites_get_nothing() -> anyhow::R
         .header("set-cookie")
         .split_once(';')
         .context("no cookie")?;
-    ensure!(attributes.contains("HttpOnly; SameSite=Strict") && !cookie.contains(TOKEN));
+    ensure!(attributes.contains("HttpOnly; SameSite=Lax") && !cookie.contains(TOKEN));
     let page = expect(get("/").header("cookie", cookie), 200).await?;
     ensure!(
         page.header("content-security-policy")

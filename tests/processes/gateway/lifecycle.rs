@@ -1,5 +1,6 @@
 //! The process of a gateway: renewed certificates, readiness, and SIGTERM.
 
+use std::ffi::OsString;
 use std::fs;
 use std::net::SocketAddr;
 use std::process::Stdio;
@@ -21,10 +22,21 @@ pub(super) async fn spawn(
     user: &CertificateFiles,
     options: &str,
 ) -> anyhow::Result<(Child, String)> {
+    spawn_with(cluster, user, options, Vec::new()).await
+}
+
+/// Does the same with some environment variables.
+pub(super) async fn spawn_with(
+    cluster: &Cluster,
+    user: &CertificateFiles,
+    options: &str,
+    variables: Vec<(OsString, OsString)>,
+) -> anyhow::Result<(Child, String)> {
     fs::write(cluster.directory().join("token"), TOKEN)?;
     let mut command = Command::new(starling()?);
     command.args("gateway --listen 127.0.0.1:0 --token-file token".split(' '));
     command
+        .envs(variables)
         .args(options.split_whitespace())
         .args(["--seed", &cluster.url_as(user)]);
     let mut gateway = command

@@ -136,7 +136,7 @@ async fn the_dashboard_finds_the_culprit_and_never_shows_old_data_as_new() -> an
     browser.shows("h1", "healthy, with 3 nodes").await?;
     browser.screenshot("overview").await?;
     open("load").await?;
-    browser.shows("td.name", "ada/2026-12-01").await?;
+    browser.shows("td.name", "ada › 2026-12-01").await?;
     browser.screenshot("load").await?;
     browser.press("td.name a[href$='12-01']", "\n").await?;
     browser

@@ -7,11 +7,16 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 use tokio::process::Command;
 
-use super::browser::Browser;
+use super::super::browser::Browser;
 use starling::Client;
 use starling_tests::cluster::{starling, until};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
+const HAS_GAPS_IN_NAVIGATION: &str = "[...document.querySelectorAll('nav a')].every(link => {
+    const text = new Range();
+    text.selectNodeContents(link);
+    return link.offsetWidth - text.getBoundingClientRect().width >= 16;
+})";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_shows_keys_as_text_a_killed_node_and_a_plan_without_console_errors()
@@ -48,13 +53,9 @@ async fn it_shows_keys_as_text_a_killed_node_and_a_plan_without_console_errors()
     browser.console().await?;
     shows_keys(&browser, url, &client).await?;
     shows_faults(&browser, url, &client).await?;
-    let phone = json!({ "width": 380, "height": 800, "deviceScaleFactor": 1, "mobile": false });
-    browser
-        .call(
-            "/goog/cdp/execute",
-            json!({ "cmd": "Emulation.setDeviceMetricsOverride", "params": phone }),
-        )
-        .await?;
+    let phone = json!({ "width": 320, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+    let resize = "Emulation.setDeviceMetricsOverride";
+    browser.devtools(resize, phone).await?;
     for page in [
         "/",
         "/ring",
@@ -73,6 +74,8 @@ async fn it_shows_keys_as_text_a_killed_node_and_a_plan_without_console_errors()
             "{page} is too wide"
         );
     }
+    ensure!(browser.evaluate(HAS_GAPS_IN_NAVIGATION).await? == true);
+    browser.screenshot("phone").await?;
     let console = browser.console().await?;
     ensure!(console == json!([]), "{console}");
     browser.shows("#user", "Signed in as default").await?;
@@ -107,6 +110,8 @@ async fn shows_keys(browser: &Browser, url: &str, client: &Client) -> anyhow::Re
     );
 
     browser.open(&format!("{url}/ring")).await?;
+    browser.shows(".legend + p", "any bucket").await?;
+    browser.open(&format!("{url}/ring?bucket=notes")).await?;
     browser.press("input[name=key]", "ada").await?;
     let first = &client.owners("notes", "ada")[0].name;
     browser.shows(".lit", &format!("{first} owner 1 of")).await
@@ -126,7 +131,7 @@ async fn shows_faults(browser: &Browser, url: &str, client: &Client) -> anyhow::
     browser.shows("h1", "healthy").await?;
     browser.press("#load", "\n").await?;
     browser.shows(".values dd", ".").await?;
-    browser.press("#add", "\n").await?;
+    double_click(browser, "#add").await?;
     browser.shows("h1", "healthy, with 4 nodes").await?;
     browser.open(&format!("{url}/nodes")).await?;
     for fact in [" days", "% of a core", "Memory", "Uptime"] {
@@ -138,5 +143,20 @@ async fn shows_faults(browser: &Browser, url: &str, client: &Client) -> anyhow::
         .change_ring(starling::wire::RingRequest::Stage(vec![leave]))
         .await?;
     browser.open(&format!("{url}/ring")).await?;
-    browser.shows(".strip", "gives ").await
+    browser.shows(".strip", "gives ").await?;
+    ensure!(browser.count(".strip").await? == 4);
+    Ok(())
+}
+
+async fn double_click(browser: &Browser, selector: &str) -> anyhow::Result<()> {
+    let query = json!({ "using": "css selector", "value": selector });
+    let element = browser.call("/element", query).await?;
+    let down = json!({ "type": "pointerDown", "button": 0 });
+    let up = json!({ "type": "pointerUp", "button": 0 });
+    let steps = json!([
+        { "type": "pointerMove", "origin": element, "x": 0, "y": 0 },
+        down, up, { "type": "pause", "duration": 80 }, down, up,
+    ]);
+    let mouse = json!({ "actions": [{ "type": "pointer", "id": "mouse", "actions": steps }] });
+    browser.call("/actions", mouse).await.map(drop)
 }
