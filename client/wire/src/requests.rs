@@ -1,6 +1,7 @@
 //! The requests that clients send to nodes.
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
 use super::access::AccessRequest;
@@ -309,7 +310,7 @@ pub struct Page {
 }
 
 /// Reads the keys with one partition key, in order of their sort keys.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ScanRequest {
     /// The bucket's name.
     pub bucket: String,
@@ -324,8 +325,37 @@ pub struct ScanRequest {
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
     /// The regions in which the quorum is needed.
-    #[serde(default, skip_serializing_if = "Scope::is_local")]
+    #[serde(default)]
     pub scope: Scope,
+    /// Whether to leave out the states and contexts of the keys. Nodes of 0.6.0 refuse this field.
+    #[serde(default)]
+    pub only_keys: bool,
+}
+
+/// Leaves out the last fields while they have their defaults. `skip_serializing_if` would move
+/// `only_keys` into the place of a skipped `scope`.
+impl Serialize for ScanRequest {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let length = match (self.only_keys, self.scope.is_local()) {
+            (false, true) => 6,
+            (false, false) => 7,
+            (true, _) => 8,
+        };
+        let mut fields = serializer.serialize_struct("ScanRequest", length)?;
+        fields.serialize_field("bucket", &self.bucket)?;
+        fields.serialize_field("kind", &self.kind)?;
+        fields.serialize_field("partition", &self.partition)?;
+        fields.serialize_field("page", &self.page)?;
+        fields.serialize_field("r", &self.r)?;
+        fields.serialize_field("timeout_ms", &self.timeout_ms)?;
+        if self.only_keys || !self.scope.is_local() {
+            fields.serialize_field("scope", &self.scope)?;
+        }
+        if self.only_keys {
+            fields.serialize_field("only_keys", &self.only_keys)?;
+        }
+        fields.end()
+    }
 }
 
 /// Lists the keys of a bucket in one partition of the ring, in no particular order. The node reads

@@ -224,9 +224,10 @@ pub struct ScanResponse {
 pub struct ScannedKey {
     /// The sort key.
     pub sort: ByteBuf,
-    /// The key's state.
+    /// The key's state. An empty register if the scan asks for
+    /// [only keys](crate::ScanRequest::only_keys).
     pub state: State,
-    /// The context token for a write that is based on this state.
+    /// The context token for a write that is based on this state. Empty for only keys.
     pub context: ByteBuf,
     /// The milliseconds that the key has left, if it expires as a whole.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -5,7 +5,11 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 
-use starling::{Client, Document, Entry, ErrorKind, Key, KeyExpiry, Kind, Scan, Within};
+use starling::{
+    Client, Document, Entry, ErrorKind, FailureCode, Key, KeyExpiry, Kind, Profile, Quota, Scan,
+    Scope, Within,
+};
+use starling_tests::access::everywhere;
 use starling_tests::cluster::{Cluster, Options, until};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -29,6 +33,7 @@ async fn a_scan_pages_and_counts_like_a_find() -> anyhow::Result<()> {
     check_cursors(&client, &room).await?;
     check_counts(&room).await?;
     check_hidden_and_unreadable(&client).await?;
+    check_traffic(&cluster, &client).await?;
 
     let first = client.owners(BUCKET, ROOM)[0].node;
     let at = cluster.nodes().iter().position(|node| node.id() == first);
@@ -143,6 +148,34 @@ async fn check_hidden_and_unreadable(client: &Client) -> anyhow::Result<()> {
     let shown = page.into_iter().map(|(key, read)| (key, read.is_ok()));
     let expected = [0, 14, 15, 16].map(|number| (key(number), number != 15));
     ensure!(shown.eq(expected));
+    Ok(())
+}
+
+/// A client whose quota has no room for the values can still count them.
+async fn check_traffic(cluster: &Cluster, admin: &Client) -> anyhow::Result<()> {
+    let text = "x".repeat(900_000);
+    let room = admin.documents::<Message>(BUCKET).within("large");
+    room.batch()
+        .create("00", Message { number: 0, text })
+        .await?;
+    let quota = Quota {
+        bytes_per_second: 5_000,
+        ..Quota::default()
+    };
+    everywhere(|| admin.set_quota("badge", Some(quota))).await?;
+    let url = cluster.url_as(&cluster.certificates().client("badge")?);
+    let badge = Client::builder_of_url(&url)?.default_profile(Profile::new().max_retries(0));
+    let badge = badge.connect().await?;
+    let session = badge.session();
+    let room = badge.documents::<Message>(BUCKET).within("large");
+    let in_session = session.documents::<Message>(BUCKET).within("large");
+    for scope in [Scope::Local, Scope::Each] {
+        ensure!(room.scan().scope(scope).count(10).await? == 1);
+    }
+    ensure!(in_session.scan().count(10).await? == 1);
+    ensure!(page(&mut room.scan()).await? == [0]);
+    let refused = room.scan().count(10).await;
+    ensure!(refused.is_err_and(|error| error.code() == Some(&FailureCode::OVER_QUOTA)));
     Ok(())
 }
 

@@ -409,6 +409,7 @@ fn reads() -> [Request; 8] {
         r,
         timeout_ms,
         scope: starling::Scope::Local,
+        only_keys: false,
     };
     let keys = KeysRequest {
         bucket: bucket(),

@@ -41,6 +41,10 @@ impl<T> Scan<Entry<T>> {
 
     /// Counts the remaining keys of the range, and stops at `limit`. An unreadable key counts too.
     ///
+    /// The nodes read the keys as for a page, but send only their sort keys to the client. Values
+    /// are sent only for a key that is too large for a page, and until an upgrade from 0.6.0 is
+    /// finished.
+    ///
     /// # Errors
     /// As for a read.
     pub async fn count(mut self, limit: u32) -> Result<u32, Error> {
@@ -48,6 +52,9 @@ impl<T> Scan<Entry<T>> {
         let Some((kind, _)) = self.read_alone else {
             return Err(Error::local(ErrorKind::BadRequest, NO_KEYS));
         };
+        // Only a connected client knows whether the nodes can leave out the values.
+        let client = &self.target.client;
+        client.wait_until_connected(self.timeout).await?;
         let mut keys = Scan {
             page: Page {
                 limit: DEFAULT_PAGE,
@@ -57,7 +64,7 @@ impl<T> Scan<Entry<T>> {
             r: self.r,
             timeout: self.timeout,
             next_page: self.position,
-            ..Scan::of_keys(self.target, kind, |_| Ok(()))
+            ..Scan::of_bare_keys(self.target, kind)
         };
         let mut count = 0;
         loop {

@@ -1,5 +1,7 @@
 //! The sources of scans: how each kind of scan requests and decodes a page.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::{Entry, PageReader, PageRequest, Scan};
@@ -17,6 +19,16 @@ impl<T: 'static> Scan<Entry<T>> {
         kind: Kind,
         finish: fn(ReadAnswer) -> Result<T, Error>,
     ) -> Self {
+        Self::of_pages(target, kind, false, finish)
+    }
+
+    fn of_pages(
+        target: KeyTarget,
+        kind: Kind,
+        only_keys: bool,
+        finish: fn(ReadAnswer) -> Result<T, Error>,
+    ) -> Self {
+        let client = Arc::clone(&target.client);
         let bucket = target.bucket.clone();
         let partition = target.key.partition.clone();
         let request: PageRequest = Box::new(move |page, r, scope| {
@@ -28,6 +40,7 @@ impl<T: 'static> Scan<Entry<T>> {
                 r,
                 scope,
                 timeout_ms: 0,
+                only_keys: only_keys && client.has_format_9(),
             })
         });
         let to_entry = move |answer: ReadAnswer| {
@@ -68,6 +81,13 @@ impl<T: 'static> Scan<Entry<T>> {
             read_alone: Some((kind, Box::new(to_entry))),
             ..Self::new(target, request, read)
         }
+    }
+}
+
+impl Scan<Entry<()>> {
+    /// Scans keys without their contents, which nodes leave out from format 9 on.
+    pub(super) fn of_bare_keys(target: KeyTarget, kind: Kind) -> Self {
+        Self::of_pages(target, kind, true, |_| Ok(()))
     }
 }
 

@@ -111,6 +111,7 @@ impl Owners {
             r: None,
             timeout_ms: 5_000,
             scope: Scope::Local,
+            only_keys: false,
         };
         match self.cluster.request(NodeId(at), &Request::Scan(scan)) {
             Response::Scanned(page) => {

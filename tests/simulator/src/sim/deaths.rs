@@ -258,6 +258,7 @@ impl Simulation {
                     r: None,
                     timeout_ms: 0,
                     scope: Scope::Local,
+                    only_keys: false,
                 });
             }
             (RequestKind::Keys | RequestKind::Entries, _) => {

@@ -211,6 +211,7 @@ fn scan(read: &ReadRequest, limit: u32, random: &mut fastrand::Rng) -> Request {
         r: read.r,
         timeout_ms: 0,
         scope: read.scope,
+        only_keys: false,
     })
 }
 

@@ -108,6 +108,7 @@ fn scan_request() -> Request {
         r: None,
         timeout_ms: 500,
         scope: crate::Scope::Local,
+        only_keys: false,
     })
 }
 

@@ -211,6 +211,7 @@ pub(super) struct ScanPage {
     pub(super) reverse: bool,
     /// Each key has a single row.
     pub(super) is_one_row: bool,
+    pub(super) only_keys: bool,
 }
 
 /// What a sample counts.

@@ -290,6 +290,7 @@ mod tests {
             r: None,
             timeout_ms: 1,
             scope: wire::Scope::Local,
+            only_keys: false,
         })
     }
 

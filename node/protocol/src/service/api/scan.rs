@@ -20,7 +20,7 @@ use crate::coordinator::{
 use common::time::Moment;
 use crdt::{Context, Row};
 use ring::BucketId;
-use wire::{Failure, FailureCode, Key, Response, ScanRequest, ScanResponse, ScannedKey};
+use wire::{Failure, FailureCode, Key, Response, ScanRequest, ScanResponse, ScannedKey, State};
 
 impl ClientApi {
     pub(super) fn accept_scan(&self, now: Moment, scan: &ScanRequest) -> Result<Accepted, Failure> {
@@ -50,6 +50,7 @@ impl ClientApi {
             limit: usize::try_from(scan.page.limit).unwrap_or(usize::MAX),
             reverse: scan.page.reverse,
             is_one_row: is_one_row(scan.kind) && !location.bucket.has_key_expiry(),
+            only_keys: scan.only_keys,
         };
         Ok(Accepted::operation(
             ClientOperation::Read(operation),
@@ -93,17 +94,21 @@ impl ClientApi {
         let mut keys = Vec::with_capacity(by_key.len());
         let mut bytes = 0;
         for (index, (prefix, rows)) in by_key.iter().enumerate() {
-            let shown_as = (page.query, page.bucket);
-            let scanned =
-                scanned_key(cluster, shown_as, prefix, rows, &done.bases).and_then(|key| {
-                    bytes += key.as_ref().map_or(0, |key| {
-                        key.sort.len() + key.context.len() + key.state.size()
-                    });
-                    if bytes > MAX_PAGE_BYTES {
-                        return Err(failure::key_too_large_to_scan());
-                    }
-                    Ok(key)
+            let scanned = if page.only_keys {
+                bare_key(page.query, prefix, rows)
+            } else {
+                let shown_as = (page.query, page.bucket);
+                scanned_key(cluster, shown_as, prefix, rows, &done.bases)
+            };
+            let scanned = scanned.and_then(|key| {
+                bytes += key.as_ref().map_or(0, |key| {
+                    key.sort.len() + key.context.len() + key.state.size()
                 });
+                if bytes > MAX_PAGE_BYTES {
+                    return Err(failure::key_too_large_to_scan());
+                }
+                Ok(key)
+            });
             match scanned {
                 Ok(key) => keys.extend(key),
                 Err(failure) => {
@@ -165,6 +170,22 @@ pub(super) fn scanned_key(
         state,
         context: ByteBuf::from(token.ok_or_else(failure::context_too_large)?),
         ttl_ms: ttl_of(&visible, now_ms),
+    }))
+}
+
+/// Returns a key without its state and context, unless it shows nothing.
+fn bare_key(
+    query: StateQuery,
+    prefix: &KeyPrefix,
+    rows: &BTreeMap<RowKey, Row>,
+) -> Result<Option<ScannedKey>, Failure> {
+    let is_visible = !visible_rows(query.now_ms, rows.iter()).is_empty();
+    let exists = is_visible && state(query, rows)?.is_something();
+    Ok(exists.then(|| ScannedKey {
+        sort: key_of(prefix).sort,
+        state: State::Register(None),
+        context: ByteBuf::new(),
+        ttl_ms: None,
     }))
 }
 

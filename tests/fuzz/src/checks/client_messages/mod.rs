@@ -239,6 +239,7 @@ pub(super) fn scan(kind: Kind) -> ScanRequest {
         r: None,
         timeout_ms: TIMEOUT_MS,
         scope: wire::Scope::Local,
+        only_keys: false,
     }
 }
 

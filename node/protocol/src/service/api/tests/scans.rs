@@ -30,6 +30,7 @@ fn scan(bucket: &str, limit: u32) -> Request {
         r: None,
         timeout_ms: 1_000,
         scope: wire::Scope::Local,
+        only_keys: false,
     })
 }
 
