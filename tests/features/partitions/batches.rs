@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use starling::field::{Counter, Set};
 use starling::{
     Client, Document, DocumentBatch, Documents, Error, ErrorKind, Key, KeyExpiry, Kind, Outcome,
-    Right, Within,
+    Profile, Quota, Right, Within,
 };
 use starling_tests::access::{connect, denial, everywhere};
 use starling_tests::cluster::{Cluster, Options, Signal, until};
@@ -122,6 +122,7 @@ async fn a_batch_applies_entirely_or_names_the_key_that_refuses_it() -> anyhow::
     check_bad_batches(&client).await?;
     check_expiry(&Room::new(&client, "expiry").await?).await?;
     check_last_reaction(&Room::new(&client, "reactions").await?).await?;
+    check_unread_suspects(&cluster, &client).await?;
     check_rights(&cluster, &client).await?;
     cluster.finish()
 }
@@ -310,14 +311,29 @@ async fn check_rights(cluster: &Cluster, admin: &Client) -> anyhow::Result<()> {
     ensure!(reader.within.scan().count(10).await? == 3);
     denial(writer.within.scan().count(10).await)?;
     writer.batch().delete("b").delete("c").await?;
+    // A condition reveals something about its document.
+    denial(writer.batch().create("d", by("eve")).await)?;
+    ensure!(room.authors().await? == ["ada"]);
+    Ok(())
+}
 
-    // Without the right to read, the client can only list the suspects.
-    let batch = writer.batch().create("a", by("eve")).create("d", by("eve"));
+/// The refused batch uses up its client's quota, so the client cannot read the suspects.
+async fn check_unread_suspects(cluster: &Cluster, admin: &Client) -> anyhow::Result<()> {
+    Room::new(admin, "quota").await?;
+    let quota = Quota {
+        bytes_per_second: 5_000,
+        ..Quota::default()
+    };
+    everywhere(|| admin.set_quota("limited", Some(quota))).await?;
+    let url = cluster.url_as(&cluster.certificates().client("limited")?);
+    let limited = Client::builder_of_url(&url)?.default_profile(Profile::new().max_retries(0));
+    let room = Room::of(&limited.connect().await?, "quota");
+    let large = by(&"x".repeat(500_000));
+    let batch = room.batch().create("a", by("eve")).create("d", large);
     let error = batch.await.err().context("the batch was applied")?;
     let found = (error.kind(), error.key());
     ensure!(found == (ErrorKind::AlreadyExists, None), "{error}");
-    ensure!(error.to_string().contains("rights/a, rights/d"), "{error}");
-    ensure!(room.authors().await? == ["ada"]);
+    ensure!(error.to_string().contains("quota/a, quota/d"), "{error}");
     Ok(())
 }
 
