@@ -21,6 +21,18 @@ pub(crate) struct BucketRows<'a> {
     pub(crate) bucket: BucketId,
 }
 
+impl BucketRows<'_> {
+    /// Returns true if a scan of `from..to` lies within one token, or can use the index.
+    pub(crate) fn skips_others(&self, from: &[u8], to: &[u8]) -> Result<bool, SourceError> {
+        Ok(token_of(from) == token_of(to) || self.is_indexed()?)
+    }
+
+    fn is_indexed(&self) -> Result<bool, SourceError> {
+        let left_out = unindexed(self.source, self.vnode)?;
+        Ok(left_out.is_some_and(|left_out| !left_out.contains(&self.bucket)))
+    }
+}
+
 impl Source for BucketRows<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
         self.source.get(table, key)
@@ -39,10 +51,7 @@ impl Source for BucketRows<'_> {
         } = *self;
         // Within a single token, a bucket's rows are already contiguous.
         let spans_tokens = table == Table::Data && token_of(range.from) != token_of(range.to);
-        if !spans_tokens
-            || range.reverse
-            || unindexed(source, vnode)?.is_none_or(|left_out| left_out.contains(&bucket))
-        {
+        if !spans_tokens || range.reverse || !self.is_indexed()? {
             return source.scan_range(table, range, visit);
         }
         let [from, to] = [range.from, range.to].map(|row| entry_key(vnode, bucket, row));

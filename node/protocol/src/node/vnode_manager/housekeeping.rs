@@ -20,7 +20,8 @@ use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replication::{VnodeManagerConfig, log_rights};
 use crate::node::vnode_manager::VnodeManager;
-use crate::vnode::core::{Limits, Round, Vnode};
+use crate::node::watches::ScopeSearches;
+use crate::vnode::core::{Limits, OVERFLOW_BYTES, Round, Vnode};
 use common::time::Time;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
@@ -159,6 +160,9 @@ impl VnodeManager {
             self.remove_expired(&config.limits, batch)?;
             self.housekeeping.has_more |= self.housekeeping.is_expiring;
         }
+        let searches = &mut self.watches.searches;
+        self.housekeeping.has_more |=
+            searches.step(&mut self.vnodes, config.limits.rows_at_once, batch)?;
         let most = config.limits.rows_at_once / 2;
         self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
         self.housekeeping.has_more |= self.vnodes.maintain_bucket_indexes(&config.limits, batch)?;
@@ -168,6 +172,7 @@ impl VnodeManager {
         self.cap_deferred_records(now);
         self.keep_records_for_absent_nodes(now);
         self.cap_journals(batch);
+        self.cap_overflows();
         self.housekeeping.has_more |= self.cap_logs(now);
         self.housekeeping.end_round(now);
         self.stand_in().retry_hints(batch);
@@ -264,16 +269,35 @@ impl VnodeManager {
                 break;
             }
         }
-        for id in self.in_turn(Vnode::may_expire_unnoticed, self.housekeeping.searched_in) {
+        let searching = self.in_turn(Vnode::may_expire_unnoticed, self.housekeeping.searched_in);
+        if searching.is_empty() {
+            self.watches.searches = ScopeSearches::default();
+        }
+        for id in searching {
             if rows >= 2 * limits.rows_at_once {
                 break;
             }
             self.housekeeping.searched_in = Some(id);
-            rows += self
-                .remove_expired_in(id, limits, batch)?
-                .max(ROWS_PER_SEEK);
+            let swept = self.remove_expired_in(id, limits, batch)?;
+            self.watches.searches.handle_swept(swept);
+            rows += swept.max(ROWS_PER_SEEK);
         }
         Ok(())
+    }
+
+    /// Keeps the overflows of all vnodes within their common limit. The entries that are due last
+    /// go first, because a search has the most time to find them again.
+    fn cap_overflows(&mut self) {
+        let sizes = self.vnodes.values().map(|vnode| vnode.overflow().bytes());
+        let mut excess = sizes.sum::<usize>().saturating_sub(OVERFLOW_BYTES);
+        while excess > 0
+            && let Some(latest) = (self.vnodes.values())
+                .max_by_key(|vnode| vnode.overflow().last_ms())
+                .map(Vnode::id)
+            && let Some(vnode) = self.vnodes.get_mut(&latest)
+        {
+            excess = excess.saturating_sub(vnode.cut_overflow(excess.min(CUT_BYTES)));
+        }
     }
 
     /// Prefetches, once each, the keys whose lifetimes end soon.
@@ -338,6 +362,8 @@ const NEXT_STEP: Duration = Duration::from_millis(2);
 const STEP_ENTRIES: usize = 64;
 /// How long before the end of its lifetime a key is prefetched.
 const READ_AHEAD_MS: u64 = 2_000;
+/// How much of one overflow is dropped before the vnodes are compared again.
+const CUT_BYTES: usize = 16 << 10;
 /// The cost of starting the sweep of a vnode, in row reads.
 const ROWS_PER_SEEK: usize = 16;
 

@@ -17,6 +17,8 @@ mod replies;
 mod report;
 mod requests;
 mod syncs;
+#[cfg(test)]
+mod tests;
 mod timers;
 #[cfg(feature = "mutants")]
 mod wrong;

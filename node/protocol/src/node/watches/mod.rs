@@ -17,6 +17,7 @@
 mod confirmation;
 mod copy;
 mod freshness;
+mod searches;
 mod waiting;
 
 use std::collections::VecDeque;
@@ -30,6 +31,7 @@ use common::time::Time;
 use confirmation::Unconfirmed;
 use copy::Copies;
 use freshness::Freshness;
+pub(crate) use searches::ScopeSearches;
 use waiting::Waiting;
 
 /// The vnode manager's unanswered polls.
@@ -41,6 +43,7 @@ pub(crate) struct Watches {
     waiting: Waiting,
     unconfirmed: Unconfirmed,
     copies: Copies,
+    pub(crate) searches: ScopeSearches,
     gaps: u64,
 }
 
@@ -204,6 +207,7 @@ impl WatchHandler<'_> {
         let Some(vnode) = vnodes.get(&poll.vnode) else {
             return Ok(Err(vnodes.refusal(poll.vnode)));
         };
+        self.watches.searches.handle_poll(vnode, &poll.scope);
         let answer =
             vnode
                 .watch_reader()

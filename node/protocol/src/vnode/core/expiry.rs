@@ -12,27 +12,34 @@
 //! with an expiry time, the vnode is skipped until such a version is written.
 //!
 //! Watchers learn only of events. So in a bucket with a journal, expired versions are removed by an
-//! event. The vnode queues the rows that expire next, and the sweep finds the others. While such
-//! rows may be undiscovered, the sweep visits as many vnodes at a time as its budget allows.
+//! event. The vnode queues the rows that expire next, and keeps the others in its `overflow`. Both
+//! are only in memory. While rows may be missing from them, the vnode *searches*: the sweep visits
+//! as many vnodes at a time as its budget allows, and the scopes of polls are read ahead of it.
 //!
 //! Keys that expire as a whole are also removed by events, and the sweep only finds these keys
 //! (`lifetimes`). At the first owner, the sweep also finds the counters to fold (`folds`).
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
-use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey, ends_like_lifetime, token_of};
+use crate::base::bucket_index::BucketRows;
+use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey, ends_like_lifetime, successor, token_of};
 use crate::base::lifetimes::is_in_lifetime;
-use crate::base::messages::{Change, KeyedRow};
-use crate::base::storage::{ReadAhead, SourceError, Stage, Table, decode_row};
+use crate::base::messages::{Change, KeyedRow, PollScope};
+use crate::base::storage::{
+    Budget, ReadAhead, Source, SourceError, Stage, Table, decode_keyed, decode_row,
+};
 use crate::mutants::mutant;
 use crate::vnode::core::clears::Clears;
 use crate::vnode::core::journals::JournalWriter;
 use crate::vnode::core::outlasting::Contested;
-use crate::vnode::core::{Limits, Vnode};
+use crate::vnode::core::overflow::{OVERFLOW_BYTES, Overflow};
+use crate::vnode::core::{Limits, State, Vnode};
 use crate::vnode::journal::Journals;
 use crate::vnode::retries::RowChange;
 use crdt::kinds::Leaf;
-use crdt::{Clock, Context, Hlc, Row};
+use crdt::{Actor, Clock, Context, Hlc, Row};
+use ring::BucketId;
 
 /// The sweep for expired versions of one vnode.
 #[derive(Debug)]
@@ -46,11 +53,22 @@ pub(super) struct ExpirySweep {
     /// The rows of watched buckets that expire next, by expiry time. An entry is stale if its row
     /// was renewed.
     watched: BTreeSet<(u64, RowKey)>,
-    /// How many more passes must end before `watched` is known to be complete.
+    /// The rows of watched buckets that have dropped out of `watched` or the queue of lifetimes.
+    pub(super) overflow: Overflow,
+    /// How many more passes must end before all expiring rows of watched buckets are known.
     sweeps_wanted: u8,
+    /// How many searches have begun since the vnode's start.
+    searches: u64,
     /// How many rows the last step has read.
     rows_read: usize,
 }
+
+/// Names one search of a vnode. Rows that were read for an earlier search may be unknown again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SearchId(Actor, u64);
+
+/// How many rows of a scope a step has read, and the key at which the next step begins, if any.
+type ScopeStep = (usize, Option<Vec<u8>>);
 
 impl Default for ExpirySweep {
     /// Starts with a pass due, because a recovered vnode may hold expiring versions.
@@ -60,7 +78,9 @@ impl Default for ExpirySweep {
             has_found: false,
             is_needed: true,
             watched: BTreeSet::new(),
+            overflow: Overflow::default(),
             sweeps_wanted: 1,
+            searches: 0,
             rows_read: 0,
         }
     }
@@ -88,18 +108,33 @@ impl ExpirySweep {
             .filter_map(|version| version.expires_ms)
             .min()?;
         self.watched.insert((at_ms, key.clone()));
-        if self.watched.len() > MAX_WATCHED {
-            self.watched.pop_last();
-            self.search_watched();
+        if self.watched.len() > MAX_WATCHED
+            && let Some((last_ms, last)) = self.watched.pop_last()
+        {
+            self.spill(last_ms, last);
         }
         debug_assert!(self.watched.len() <= MAX_WATCHED, "the queue is bounded");
         Some(at_ms)
     }
 
-    /// Notes that `watched` may be incomplete. Two passes must end, because the current pass may
-    /// already be beyond the missing rows.
+    /// Keeps an entry of a watched bucket that has dropped out of a full queue.
+    pub(super) fn spill(&mut self, at_ms: u64, key: RowKey) {
+        self.overflow.set(at_ms, key);
+        self.shrink_overflow(OVERFLOW_BYTES);
+    }
+
+    fn shrink_overflow(&mut self, bytes: usize) {
+        if self.overflow.bytes() > bytes {
+            self.overflow.shrink_to(bytes);
+            self.search_watched();
+        }
+    }
+
+    /// Notes that expiring rows of watched buckets may be unknown. Two passes must end, because the
+    /// current pass may already be beyond the missing rows.
     pub(super) fn search_watched(&mut self) {
         self.sweeps_wanted = 2;
+        self.searches += 1;
     }
 
     /// Makes the sweep visit every row again, including the rows behind its cursor.
@@ -186,6 +221,20 @@ impl ExpirySweep {
     }
 }
 
+impl State {
+    /// Queues a stored row for its expiry or the end of its lifetime, if its bucket is watched.
+    fn expect_watched(&mut self, key: &RowKey, row: &Row) {
+        if !self.journals.has_row(key.as_bytes()) {
+            return;
+        }
+        if key.lifetime().is_some() {
+            self.expect_lifetime(key, row);
+        } else {
+            self.rows.expiry.expect(key, row);
+        }
+    }
+}
+
 impl Vnode {
     /// Returns true if the vnode may hold expiring versions, and so needs sweeping.
     pub fn may_expire(&self) -> bool {
@@ -200,6 +249,72 @@ impl Vnode {
             .iter()
             .any(|journal| journal.bucket() != ALL_BUCKETS);
         self.may_expire() && self.state.rows.expiry.sweeps_wanted > 0 && is_watched
+    }
+
+    /// Returns the current search, if expiring rows of this watched bucket may be unknown.
+    pub(crate) fn search_for(&self, bucket: BucketId) -> Option<SearchId> {
+        let is_watched = bucket != ALL_BUCKETS && self.state.journals.get(bucket).is_some();
+        (is_watched && self.may_expire_unnoticed())
+            .then_some(SearchId(self.state.actor, self.state.rows.expiry.searches))
+    }
+
+    /// Queues the expiring rows among the next `rows` rows of a scope, from the key `next` on.
+    /// A scope whose rows lie among those of other buckets, without an index, is left to the sweep.
+    pub(crate) fn search_scope(
+        &mut self,
+        scope: &PollScope,
+        next: &[u8],
+        rows: usize,
+        stage: &Stage<'_>,
+    ) -> Result<ScopeStep, SourceError> {
+        let (start, end) = self.state.rows.range();
+        let from = next.max(&scope.rows.0).max(&start);
+        let to = end.as_slice().min(&scope.rows.1);
+        let source = BucketRows {
+            source: stage,
+            vnode: self.state.id,
+            bucket: scope.bucket,
+        };
+        if from >= to || !source.skips_others(from, to)? {
+            return Ok((0, None));
+        }
+        let mut read = 0;
+        let mut budget = Budget::step(rows);
+        let last = source.pass(Table::Data, from, to, &mut budget, &mut |key, stored| {
+            let KeyedRow { key, row } = decode_keyed(key, stored)?;
+            self.state.expect_watched(&key, &row);
+            read += 1;
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok((read, last.as_deref().map(successor)))
+    }
+
+    pub(crate) fn overflow(&self) -> &Overflow {
+        &self.state.rows.expiry.overflow
+    }
+
+    /// Frees at least `bytes` of the overflow, or all of it. Returns the bytes freed.
+    pub(crate) fn cut_overflow(&mut self, bytes: usize) -> usize {
+        let before = self.overflow().bytes();
+        (self.state.rows.expiry).shrink_overflow(before.saturating_sub(bytes));
+        before - self.overflow().bytes()
+    }
+
+    /// Moves the due rows of the overflow back to their queues, as many as a queue holds. Returns
+    /// the number of rows read.
+    pub(super) fn requeue_overflow(
+        &mut self,
+        now_ms: u64,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let overflow = &mut self.state.rows.expiry.overflow;
+        let due = std::iter::from_fn(|| overflow.pop_due(now_ms));
+        let due = Vec::from_iter(due.take(limits.rows_at_once.min(MAX_WATCHED)));
+        for key in &due {
+            self.state.expect_watched(key, &stage.row(key)?);
+        }
+        Ok(due.len())
     }
 
     /// Returns the rows that the next step of the sweep reads.
@@ -320,5 +435,5 @@ fn remove_expired(row: &mut Row, clock: &Clock, before_ms: u64) -> bool {
 /// How long a version is kept after its expiry. Exceeds the skew between any two wall clocks that
 /// count as agreeing, so no reader with a slower clock would still show the version.
 const GRACE_MS: u64 = 60_000;
-/// The most rows of watched buckets whose expiry a vnode remembers.
+/// The most entries in the queue of watched rows, and so the most removals in a round.
 const MAX_WATCHED: usize = 512;

@@ -75,6 +75,10 @@ const JOBS: &[Job] = &[
         is_idle: |_| true,
     },
     Job {
+        run: requeue_overflow,
+        is_idle: |_| true,
+    },
+    Job {
         run: expire_journals,
         is_idle: |vnode| !vnode.copies_journals(),
     },
@@ -216,6 +220,17 @@ fn cut_log(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobRe
 fn update_archives(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobResult {
     let made = vnode.update_archives(round.hlc, round.limits, stage)?;
     Ok(Cleaned::of_events(made.into_iter().collect()))
+}
+
+fn requeue_overflow(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobResult {
+    let entries = vnode.requeue_overflow(round.passed_ms, round.limits, stage)?;
+    let is_due = (vnode.overflow().first_ms()).is_some_and(|at_ms| at_ms <= round.passed_ms);
+    Ok(Cleaned {
+        entries,
+        // An incomplete vnode closes no lifetimes, so quick rounds would only read them again.
+        has_more: is_due && vnode.may_be_compared(),
+        ..Cleaned::default()
+    })
 }
 
 fn expire_journals(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobResult {

@@ -114,6 +114,7 @@ impl Vnode {
         journals
             .chain(self.state.rows.expiry.next_expiry_ms())
             .chain(self.state.rows.lifetimes.next_due_ms())
+            .chain(self.overflow().first_ms())
             .min()
     }
 

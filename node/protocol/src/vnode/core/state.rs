@@ -115,7 +115,9 @@ impl State {
                 self.rows.expiry.expect_more();
             }
         } else if self.journals.has_row(key.as_bytes()) {
-            self.rows.expiry.expect(key, row);
+            if self.rows.expiry.expect(key, row).is_none() {
+                self.rows.expiry.overflow.remove(key);
+            }
         } else if let Some(bucket) = key.subscribed_bucket() {
             mutant!(SubscriptionNotSpread => if !wrong::is_by(row, self.actor) { return });
             if self.journals.get(bucket).is_none() {

@@ -13,8 +13,9 @@
 //! the lifetime's row until no owner has a version that depends on the row.
 //!
 //! Every step is an event, and is safe to repeat. The first owner acts at once, and the other
-//! owners step in after some seconds. The vnode queues the lifetimes that end next, and the sweep
-//! for expired versions finds the rest.
+//! owners step in after some seconds. The vnode queues the lifetimes that end next. Further
+//! lifetimes of watched buckets wait in its `overflow`, and the sweep for expired versions finds
+//! the rest.
 //!
 //! An absent owner may have extended any lifetime that it knows, so such lifetimes wait for that
 //! owner. If all other lifetimes waited too, a long outage would fill the disks. So a lifetime
@@ -186,11 +187,11 @@ impl State {
     fn expect_lifetime_at(&mut self, at_ms: u64, key: &RowKey) {
         let due = &mut self.rows.lifetimes.due;
         due.insert((at_ms, key.clone()));
-        if due.len() > MAX_DUE {
-            due.pop_last();
-            if self.journals.has_row(key.as_bytes()) {
-                self.rows.expiry.search_watched();
-            }
+        if due.len() > MAX_DUE
+            && let Some((last_ms, last)) = due.pop_last()
+            && self.journals.has_row(last.as_bytes())
+        {
+            self.rows.expiry.spill(last_ms, last);
         }
         debug_assert!(
             self.rows.lifetimes.due.len() <= MAX_DUE,
