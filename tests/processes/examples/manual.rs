@@ -190,6 +190,7 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
         "docs/data-types.md",
         "docs/documents.md",
         "docs/indexes.md",
+        "docs/partition-keys.md",
         "docs/strong-keys.md",
         "docs/watches.md",
     ] {

@@ -129,7 +129,7 @@ pub struct ScanOptions {
     /// Stop after this many entries, and print a cursor.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) limit: Option<u64>,
-    /// Continue where an earlier scan of the same range stopped.
+    /// Continue where an earlier scan of the same key stopped.
     #[arg(long, value_name = "CURSOR")]
     cursor: Option<String>,
     /// Replicas that must answer.
