@@ -125,10 +125,12 @@ struct Node {
     name_bytes: usize,
 }
 
+type StoredKey = (Table, Vec<u8>);
+
 /// Whatever outlasts a restart.
 #[derive(Default)]
 struct Disk {
-    entries: BTreeMap<(Table, Vec<u8>), Vec<u8>>,
+    entries: BTreeMap<StoredKey, Vec<u8>>,
     now_ms: u64,
     operations: u64,
 }
