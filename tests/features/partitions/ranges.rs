@@ -107,6 +107,10 @@ async fn every_kind_is_deleted_or_refused() -> anyhow::Result<()> {
         (strong.delete_partition_keys("k"), ErrorKind::WrongKind),
         (missing.delete_within("k"), ErrorKind::UnknownBucket),
         (values.delete_within(""), ErrorKind::BadRequest),
+        (
+            values.delete_within("k").range("9".."10"),
+            ErrorKind::BadRequest,
+        ),
         (values.delete_within("k").w(4), ErrorKind::BadRequest),
         (values.delete_partition_keys(""), ErrorKind::BadRequest),
         (in_session.delete_partition_keys("k"), ErrorKind::BadRequest),

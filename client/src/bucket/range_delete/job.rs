@@ -4,6 +4,8 @@
 //! key is alone, which takes two requests for each halving. A batch that is too large is halved in
 //! the same way.
 
+use std::ops::Bound::{Excluded, Included};
+
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{PartitionKeys, RangeDelete, RangeDeleted};
@@ -28,7 +30,12 @@ struct FoundKey {
 }
 
 pub(super) async fn run(request: RangeDelete) -> Result<RangeDeleted, Error> {
+    let is_backwards = request.ranges.iter().any(|range| match range {
+        (Included(from) | Excluded(from), Included(to) | Excluded(to)) => from > to,
+        _ => false,
+    });
     let result = match &request.partition_keys {
+        _ if is_backwards => Err(Error::local(ErrorKind::BadRequest, BACKWARDS)),
         PartitionKeys::One(partition_key) => {
             let job = Job::new(&request).await?;
             job.delete_within(partition_key.clone()).await
@@ -251,5 +258,7 @@ fn overlapping_r(target: &KeyTarget, bucket: &BucketProperties) -> Option<u8> {
 const KEYS_PER_BATCH: usize = 128;
 /// How many partition keys are deleted at a time. Each holds one page in memory.
 const CONCURRENCY: usize = 8;
+const BACKWARDS: &str = "the range starts after its end; nothing was deleted: sort keys are \
+                         compared as bytes, so 9 comes after 10";
 const EMPTY_PREFIX: &str = "an empty prefix matches every partition key; nothing was deleted: to \
                             delete all keys, empty the bucket";
