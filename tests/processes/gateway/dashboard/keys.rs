@@ -32,6 +32,10 @@ async fn tells_absent_keys_from_zero(visit: &Visit) -> anyhow::Result<()> {
         let page = format!("keys?bucket={bucket}&key=k");
         visit.sees(&page, ".number", shown).await?;
     }
+    counters.counter("reset").add(3).await?;
+    counters.delete("reset").await?;
+    let page = "keys?bucket=counters&key=reset";
+    visit.sees(page, "#key", "A counter that was reset").await?;
     for bucket in ["counters", "flags", "switches", "sketches", "names"] {
         let page = format!("keys?bucket={bucket}&key=mistyped");
         visit.sees(&page, "#key", "This key does not exist").await?;

@@ -115,6 +115,7 @@ async fn read(
 fn absence_note(bucket: &BucketProperties) -> &'static str {
     match bucket.kind {
         _ if bucket.is_strong() => " A lease with this name would appear only in the replicas.",
+        Kind::Counter => " A counter that was reset or deleted leaves nothing behind either.",
         Kind::Flag => " A flag that was turned off leaves nothing behind either.",
         _ => "",
     }
@@ -128,11 +129,7 @@ fn contents(bucket: &BucketProperties, state: State, extent: &Extent) -> Markup 
     if let Some(value) = of_front.and_then(RedisContents::of_state) {
         return extent.as_in_redis(&value);
     }
-    let is_zero = state == State::Counter(0);
-    html! {
-        (extent.contents(&state.into()))
-        @if is_zero { p.muted { "A counter that was reset or deleted also shows 0." } }
-    }
+    extent.contents(&state.into())
 }
 
 fn replica(replica: &ReplicaState, extent: &Extent) -> Markup {

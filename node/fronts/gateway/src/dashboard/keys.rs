@@ -316,5 +316,5 @@ const SEARCH: [&str; 9] = [
     "descending",
 ];
 const UNORDERED: &str = "Strong keys have no order, so they cannot be found by a prefix.";
-const NEEDS_KEY: &str = "Only sort keys can be found by a prefix, because keys are placed by their \
-                         hash: give the whole key, and the beginning of the sort key.";
+const NEEDS_KEY: &str = "Keys are placed by their hash, so a search for sort keys needs the whole \
+                         key: give that, and the sort key or its beginning.";
