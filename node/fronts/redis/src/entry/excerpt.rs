@@ -4,7 +4,7 @@
 //! more. So it shows the type of the whole key, and a hash does not become empty in it unless it
 //! does in the bucket. Nothing may look at the values of those other entries.
 //!
-//! An excerpt may also have the ends of a list or of a sorted set, and the length of one collection.
+//! An excerpt may also have the ends of a list or sorted set, and the length of one collection.
 
 use serde_bytes::ByteBuf;
 

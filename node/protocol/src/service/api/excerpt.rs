@@ -88,7 +88,7 @@ fn select(
     let excerpt = excerpt.and_then(|excerpt| excerpt.with_count(counted, now_ms));
     excerpt.map(Box::new).ok_or_else(|| {
         failure::bad_request(
-            &"two picks overlap, or both are of ends or of ranks; nothing was done: remove one of them",
+            &"two picks overlap, or both are of ends or ranks; nothing was done: remove one",
         )
     })
 }

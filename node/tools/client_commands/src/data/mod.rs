@@ -101,7 +101,7 @@ pub enum DataCommand {
     /// Exit code 0 even if nothing matches, and 1 if a map is too large to read. Cannot be used
     /// with --session or `--scope each`.
     Find(FindOptions),
-    /// Delete the keys of a partition key, a range of them, or all partition keys with a prefix.
+    /// Delete a range of sort keys, a partition key, or all with a prefix.
     ///
     /// This cannot be undone, and is not atomic. A key that changes while the command runs stays
     /// whole, and is printed as kept. After a failure, repeat the command: it deletes the rest, and

@@ -1,4 +1,4 @@
-//! Counts and ranks the entries of some fields of a map, for an excerpt ([`crate::base::excerpts`]).
+//! Counts and ranks the entries of a map's fields, for an excerpt ([`crate::base::excerpts`]).
 
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
