@@ -56,7 +56,7 @@ pub struct RangeDelete {
     tally: Tally,
 }
 
-/// What a [`RangeDelete`] has done.
+/// The totals of a [`RangeDelete`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RangeDeleted {

@@ -14,7 +14,7 @@ use views::text::quantity;
 /// How much a page shows of long values and large collections.
 #[derive(Debug)]
 pub(super) enum Extent {
-    /// Their beginning, with this link to the page that shows all.
+    /// The beginning of the contents, with this link to the page that shows all.
     Beginning(String),
     Whole,
 }
