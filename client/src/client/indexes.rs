@@ -30,6 +30,7 @@ impl Client {
     /// Declares an index of a register or a set in a bucket of maps. Dots separate the names of
     /// nested fields, as in `address.city`. A new index needs the right `manage`. Repeating the
     /// call is safe, and needs neither that right nor a majority of the nodes.
+    /// Write `\.` for a dot within a name.
     ///
     /// The nodes index the existing documents in the background. Until they have finished, a find
     /// waits, and fails with the code `index_building` when its timeout ends.
@@ -38,6 +39,10 @@ impl Client {
     /// call fails with the code `misfit_values` if the index would [skip](NewIndex::skip_misfits)
     /// values. If documents lack the field, typed finds that would miss them fail until
     /// [`store_defaults`](crate::Documents::store_defaults) has run.
+    ///
+    /// That sample needs a majority of each partition's owners, and can miss a rare value in a
+    /// larger bucket. Emptying the bucket keeps its indexes. A backup holds only their definitions,
+    /// and a restore builds them again. Entries do not count towards the bucket's size limit.
     pub fn create_index(&self, bucket: &str, field: &str) -> NewIndex {
         NewIndex {
             client: self.clone(),
@@ -132,6 +137,12 @@ impl NewIndex {
 
     /// Adds a member of a [`Whole`](crate::field::Whole) struct to a compound index, which has up
     /// to four. A find gives values for the first members, and may give a range for the next one.
+    ///
+    /// The hits come in the order of the remaining members. An enum among those only groups the
+    /// hits, and is refused in a descending find. A member that is missing or `None` sorts first,
+    /// one that does not fit its order sorts last, and a range with a bound leaves both out. A
+    /// document without the register is not in the index. To find by a later member alone, create
+    /// another index with only that member.
     pub fn member(mut self, path: &str, order: ValueOrder) -> Self {
         self.members.push((path.to_owned(), order));
         self
@@ -140,6 +151,9 @@ impl NewIndex {
     /// Orders the documents of each partition key separately, so that a find [within
     /// one](crate::Within::find) can take a range or a prefix, and returns its hits in the order of
     /// their values. The index refuses finds without a partition key.
+    ///
+    /// Such an index needs a finished upgrade. Programs of 0.6.0 neither list it, nor back it up,
+    /// nor restore it.
     pub fn within_partition_key(mut self) -> Self {
         self.is_within_partition_key = true;
         self

@@ -151,10 +151,28 @@ enum Command {
     /// Each line has an event, a key, and its contents, with tabs between them. `reset` means that
     /// changes of a partition are no longer known: forget its keys, which follow again. Exit code
     /// 1 if a key was `unreadable`.
+    ///
+    /// The events are `changed`, `removed`, `reset` and `unreadable`, and for large keys
+    /// `part_changed`, `part_removed` and `cleared`. The first snapshot has no `reset`, and `caught
+    /// up` follows it. With --from-now, changes are printed from some moment between the start and
+    /// `caught up`.
+    ///
+    /// With --json, each event is one object, with `event`, `partition`, `key`, `sort` and `state`.
+    /// `changed` adds `context`, and `expires_ms`, the Unix time at which the whole key is gone. An
+    /// event for a part adds `field`, `kind`, and `element` or `position`. `reset` and `caught_up`
+    /// have no key. `state` lists all siblings of a value. Bytes that are not UTF-8 appear as
+    /// `{"hex":"ff"}`.
+    ///
+    /// After `kill -9`, a run with --cursor may repeat the last second of events. To change the
+    /// number of workers with --share, join their cursor files with `cat`, and give each worker a
+    /// copy.
     Watch(watch::WatchOptions),
     /// Show every replica of a key: its versions, its clock, and the writes that it lacks.
     ///
     /// Exit code 2 if the replicas differ.
+    ///
+    /// For a strong key, each owner shows every value that was proposed to it, including values
+    /// that were not chosen.
     Inspect {
         #[command(flatten)]
         target: KeyArgs,

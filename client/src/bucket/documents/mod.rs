@@ -81,6 +81,55 @@ pub use write::DocumentWrite;
 /// Any field may be missing from the stored map, so every struct needs `#[serde(default)]`. Fields
 /// that `T` does not know stay untouched. A value that would not read back equal is refused with
 /// [`Codec`](crate::ErrorKind::Codec) before anything is sent.
+///
+/// Such values are NaN and infinity, a [`Max`](crate::field::Max) that is lowered without
+/// [`replace`](Self::replace), `None` in a field whose default is `Some`, and a new entry of a map
+/// that holds only an empty collection. A save may empty the collection in a stored entry. The
+/// entry then disappears, unless another writer has added to it.
+///
+/// # Defaults
+///
+/// If only one writer has changed a field, the field has that writer's value. A writer changes a
+/// field by saving another value than it has read. In a new entry of a map, any value other than
+/// the default is a change, and so is a generated value. [`create`](Self::create),
+/// [`replace`](Self::replace), a restore and an import change every field.
+///
+/// A save that creates a document or writes a value into it also stores the defaults of the missing
+/// fields. The same holds for each entry of a map, but a form stores defaults only in the entries
+/// that it adds. So a stored register keeps its value when the program gets another default.
+///
+/// - An assigned value wins over a stored default, even if the default was written later.
+/// - Of two stored defaults, the earlier one wins, so a generated id stays the same. A default that
+///   was read can still change, if another writer has stored an earlier one concurrently.
+/// - `None` and skipped fields are not stored. Never change a default from `None` to `Some`.
+/// - If the defaults would exceed the limits of one write, the save stores only some of them.
+///
+/// An edit that only adds to a deleted document creates it again, and so does any write that only
+/// adds to a removed entry of a map. The other fields then read as their defaults. A document
+/// without any stored field does not exist.
+///
+/// # Fields that other programs have written
+///
+/// A field that `T` does not know is lost only if its parent is removed, or is a register that gets
+/// rewritten.
+///
+/// If a register is stored under both its name and an `alias`, the name wins, unless it holds only
+/// a default and the alias holds an assigned value. Counters under both names are added up, and
+/// collections are combined.
+///
+/// A key of a map or an element of a set may be stored in a spelling that its type reads but does
+/// not write, such as a UUID in capitals. Saves and forms edit it under that spelling, a removal
+/// removes all of its spellings, and `replace` stores the type's own. A read merges the entries of
+/// a key with several spellings: counters are added up, collections are combined, and a register
+/// comes from the last spelling in byte order that has it assigned.
+///
+/// # Size
+///
+/// A document can take up to 4 MiB. Each value counts with its own size, the size of the key, and
+/// about 110 bytes more. A save that would grow the document further fails with
+/// [`TooLarge`](crate::ErrorKind::TooLarge), and names the largest field. Concurrent saves can
+/// still exceed the limit together. This client then reads up to 64 MiB in several requests, so
+/// that the program can shrink the document. Such a read may show only a part of a concurrent save.
 pub struct Documents<T> {
     bucket: Bucket,
     marker: PhantomData<fn() -> T>,
@@ -98,6 +147,17 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     /// Lists the parts of `T` that do not work in a document. It needs no cluster, so call it in a
     /// unit test. A client also reports these problems as [notices](crate::Notice) at the first
     /// use.
+    ///
+    /// - A merging type, such as a `Counter`, does not merge inside a `Vec`, an enum, or a struct
+    ///   named like `Range` or `Duration`, because that value is one register. An edit runs again
+    ///   if the register has changed, and a save or a form fails with
+    ///   [`NotCurrent`](crate::ErrorKind::NotCurrent). But a failover or a write in another region
+    ///   can lose an increment. Wrap the value in [`Whole`](crate::field::Whole) to accept that.
+    /// - Fields with `flatten` are not read, and saving one is refused.
+    /// - A tagged or untagged enum, a `Decimal` or a `serde_json::Value` can be saved only in a
+    ///   `Whole`.
+    /// - Most edits are refused if a struct lacks `#[serde(default)]`, or if the default of a
+    ///   merging type is not empty.
     ///
     /// ```
     /// use starling::{Documents, field::Counter};
@@ -194,7 +254,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     /// unreadable. Fields that `T` does not know are removed.
     ///
     /// A concurrent write through another coordinator, as in a failover or another region, still
-    /// merges. Two such replacements both add their difference to a counter.
+    /// merges. Two such replacements both add their difference to a counter: if both replace 3
+    /// with 5, the counter ends at 7.
     pub fn replace(&self, key: impl Into<Key>, value: impl Borrow<T>) -> Replace {
         Replace::new(
             self.bucket.target(key),
@@ -239,6 +300,11 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     /// With an [idempotency key](DocumentWrite::idempotency_key), a form that is submitted twice
     /// counts once. A [`List`](crate::field::List) takes only pushes. A missing document is
     /// [`NotFound`](crate::ErrorKind::NotFound), as for [`update`](Self::update).
+    ///
+    /// The second submission of a form succeeds even if the document has been deleted since, and
+    /// fails with [`BadOperation`](crate::ErrorKind::BadOperation) if its contents differ. If a
+    /// form removes the last stored field of an entry in a map, the entry disappears. Do not reuse
+    /// the key of a deleted document, because an old form would change the new document.
     pub fn save_changes(
         &self,
         key: impl Into<Key>,
@@ -313,6 +379,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     }
 
     /// Follows all documents. Each change arrives as a whole struct, never in parts.
+    /// A change of a document with more than 128 values or 1 MiB costs an extra read.
     pub fn watch(&self) -> Watch<T> {
         Watch::new(self.bucket.target(""), None, of_state).without_parts()
     }

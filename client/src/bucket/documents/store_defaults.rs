@@ -42,6 +42,12 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     /// Run it once all writers have the field. It keeps each expiry, and is safe to repeat. It
     /// needs the rights `read` and `write`, and `manage` to end the refusals.
     ///
+    /// Only a new index records that documents lack the field, and only in a cluster whose upgrade
+    /// is finished. So no later write or restore stops the finds of a running program. Run this job
+    /// yourself if older documents arrive later, or after restoring a bucket whose index had that
+    /// record. With the record, a typed find fails if the field's default meets its condition or is
+    /// generated, or if the field has an `alias`. A default of `None` refuses no find.
+    ///
     /// # Errors
     /// If a request fails, or a document without the field cannot be read as `T`. The stored
     /// defaults stay, and so do the refusals.

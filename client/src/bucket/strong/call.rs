@@ -64,7 +64,8 @@ impl StrongCall<StrongWritten> {
 
     /// Lets the value expire after 1 ms to a year, unless another write replaces it before. The
     /// key never goes early. It can go late, by the time for which its owners were down and a
-    /// tenth of its time for each restart.
+    /// tenth of its remaining time for each restart. A restart adds at most an hour, and can add up
+    /// to 10 seconds to a short time to live.
     pub fn ttl(self, ttl: Duration) -> Self {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         self.expiring(StrongTtl::After(ttl_ms))

@@ -18,6 +18,11 @@ use wire::{
 
 /// A request for a lease. Await it to wait until those who came earlier have had their turn.
 /// Dropping the future gives up the place in the queue.
+///
+/// Up to 127 clients can wait, and a dead waiter loses its place after 8 seconds. A client that
+/// does not wait, or whose wait is over, gets a lease that nobody holds even if others are in the
+/// queue. Waiting fails after 15 seconds without a majority of the owners. Without a majority, that
+/// limit and [`wait_at_most`](Self::wait_at_most) can overrun by up to two request timeouts.
 #[derive(Debug)]
 #[must_use = "the lease is not acquired until this is awaited"]
 pub struct LeaseRequest {
@@ -43,6 +48,13 @@ pub struct LeaseRequest {
 ///
 /// A program can be paused between looking at its lease and acting on it. So the resource that the
 /// lease protects has to check the [fencing token](Lease::fencing_token).
+///
+/// - Leases do not depend on wall clocks. They assume only that the client's monotonic clock runs
+///   at most 2 % slower than the clocks of the nodes.
+/// - A holder loses its lease if it cannot reach a majority of the owners for two thirds of the
+///   time to live.
+/// - The lease of a dead holder ends within twice its time to live, provided that a majority of the
+///   owners runs that long without a restart.
 #[derive(Debug)]
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {

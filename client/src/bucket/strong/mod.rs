@@ -40,6 +40,10 @@ pub use update::StrongUpdate;
 ///
 /// A write whose condition does not hold fails as [`NotCurrent`](ErrorKind::NotCurrent). The r, w
 /// and durability of the client's [`Profile`](crate::Profile) do not apply.
+///
+/// Strong keys have no contexts, sessions, sloppy writes, scans or batches. Conditional writes and
+/// leases need the rights `read` and `write`. For a program's own types, call `strong` on a
+/// [typed](crate::Client::typed) bucket.
 #[derive(Debug, Clone)]
 pub struct StrongBucket {
     bucket: Bucket,
@@ -50,8 +54,8 @@ pub struct StrongBucket {
 pub struct Versioned<T = Bytes> {
     /// The value.
     pub value: T,
-    /// The version of the value. A key's versions only grow, also across deletes, but may skip
-    /// numbers.
+    /// The version of the value. A key's versions only grow, even after it is deleted or its bucket
+    /// is dropped, but may skip numbers.
     pub version: u64,
 }
 
@@ -104,7 +108,8 @@ impl StrongBucket {
         get_with_ttl(self.target(key), |_, value| Ok(value))
     }
 
-    /// Writes a value, whatever the key holds.
+    /// Writes a value, whatever the key holds. The key stops expiring, unless the call has
+    /// [`ttl`](StrongCall::ttl) or [`keep_ttl`](StrongCall::keep_ttl).
     pub fn put(&self, key: impl Into<Key>, value: impl IntoBytes) -> StrongCall<StrongWritten> {
         write(self.target(key), Ok(Some(value.into_bytes())))
     }
@@ -204,6 +209,9 @@ impl StrongBucket {
     }
 
     /// Lists the keys that have a value.
+    ///
+    /// The list confirms each key with a read, but is not a snapshot. The same holds for an export,
+    /// which contains neither versions nor leases.
     pub fn keys(&self) -> Keys {
         Keys::of_strong(self.target(""))
     }

@@ -72,8 +72,20 @@ pub(super) type Convert<T> = fn(&KeyTarget, State, u64) -> Result<T, Error>;
 /// - No change is skipped silently. If the owners no longer know what has changed,
 ///   [`Event::Reset`] and a new snapshot of that partition of the ring follow.
 /// - Partitions have no common order.
+/// - When the watch first [catches up](Watch::is_caught_up), it has shown every write that a
+///   majority in this region had acknowledged at its start, unless [r](Watch::r) is lowered.
+/// - Every snapshot begins with a reset, except that of a single key.
+/// - A watch of strong keys shows only committed values, and no leases.
+/// - An expiry normally arrives within about a second. In a new watch of a large bucket, after a
+///   restart, or with more than about 160,000 expiring keys and elements in a shard, it can wait
+///   for a background pass over all rows.
 ///
 /// While too few owners can be reached, the watch waits ([`Watch::outage`]).
+///
+/// Changes come from one owner of each partition. If that owner dies, has a full disk or is cut off
+/// from the others, the watch moves to another one. Before a reset, it waits up to ten seconds for
+/// an owner that is down or behind. If the disks of all owners are nearly full, a new watch gets
+/// its snapshot, and then waits for space.
 #[must_use = "nothing is read until `try_next` is called"]
 pub struct Watch<T = State> {
     options: Options,
@@ -123,6 +135,7 @@ impl<T> Watch<T> {
 
     /// Follows only the partitions whose number leaves `worker` when divided by `workers`. Each
     /// partition has its own cursor, so the number of workers may change between two runs.
+    /// Each worker then needs the cursors of all workers.
     pub fn share(mut self, worker: u32, workers: u32) -> Self {
         self.options.share = (worker, workers);
         self
@@ -161,6 +174,9 @@ impl<T> Watch<T> {
 
     /// Sets how many owners must hold a state before it is shown; by default the bucket's r. With
     /// 1, a watch works with a single owner, but the loss of that one may cause a reset.
+    ///
+    /// With 1, a write that was shown can also be lost with its node. Save each cursor together
+    /// with the data then, because resuming from an older cursor could keep the lost write.
     pub fn r(mut self, r: u8) -> Self {
         self.options.r = Some(r);
         self
@@ -168,6 +184,9 @@ impl<T> Watch<T> {
 
     /// Sets for how long the program may pause without a reset: a second to a week. The default is
     /// 24 hours for a bucket, and 10 minutes for a key or a range.
+    ///
+    /// A reset comes sooner if the bucket is emptied, if it changes to or from keeping only the
+    /// latest sibling, or if its journal runs out of space.
     pub fn keep(mut self, keep: Duration) -> Self {
         self.options.keep = keep;
         self

@@ -21,12 +21,12 @@ pub(crate) use terms::{END_OF_TEXT, escaped};
 pub enum ValueOrder {
     /// Byte by byte.
     Text,
-    /// As decimal numbers.
+    /// As decimal numbers, exactly, in forms such as `007`, `-1.5` and `1e3`.
     Numbers,
     /// As decimal numbers, which may be JSON strings. Amounts of money are stored like that.
     Decimals,
     /// As instants: dates, times in the form of RFC 3339, and `SystemTime`. A date, or a time
-    /// without an offset, counts as UTC.
+    /// without an offset, counts as UTC. A time needs its seconds, and is exact to the nanosecond.
     Times,
 }
 

@@ -53,9 +53,33 @@ use wire::{
 /// known to do that for the field's type, the find fails with
 /// [`BadRequest`](ErrorKind::BadRequest).
 ///
+/// Ranges and order work for texts, `char`, `bool`, `Uuid`, numbers, decimals, `SystemTime`, the
+/// `Naive` types of `chrono`, the types of `chrono` and `time` that have a date, and any type or
+/// `with` module that writes RFC 3339. For other fields:
+///
+/// - A newtype is found like its content. A hand-written `Ord` or `Eq` is not seen.
+/// - An enum, an IP address, `time::Time`, a version, a struct in a `Whole`, or a type with
+///   `try_from` has only [`eq`](Self::eq), in an index of text. That compares the stored form.
+/// - A `Decimal`, or a time with an offset or a zone, cannot be found in an index of text, where
+///   equal values differ.
+/// - A `String` in an index of numbers, decimals or times is compared as a number or a time.
+/// - If a `with` module converts a field to anything but a time or a `Uuid`, search for the stored
+///   form with [`Bucket::find`](crate::Bucket::find).
+/// - With `skip_serializing_if`, a find is refused if the skipped value would match. A range checks
+///   that for `0`, `""` and `false`.
+/// - A member of an enum or of a `serde_json::Value` is compared without a type, in the order of
+///   the index.
+/// - A counter, a flag, a `Max`, a `Min`, a `List` or a nested struct cannot be found.
+///
+/// The order of the hits considers the first 128 bytes of a text, and the nearest `f64` of a
+/// number. Documents with equal values come in the order of their tokens, not of their age.
+///
 /// A page costs one request to each node of the region, or to r owners [within a partition
 /// key](crate::Within::find), and a read of the candidates as in [`MultiGet`](crate::MultiGet). A
 /// find works neither in a session nor with [`Scope::Each`](crate::Scope::Each).
+///
+/// A find needs the right `read`, counts towards the quota at each node that it asks, and may wait
+/// while the nodes switch layouts.
 #[must_use = "nothing is read until `first`, `try_next` or `next_page` is called"]
 pub struct Find<T> {
     target: KeyTarget,
@@ -215,6 +239,9 @@ impl<T: 'static> Find<T> {
     /// Continues from a [`cursor`](Self::cursor) of the same index, direction and partition key.
     /// The condition may differ, and no cursor leads outside of it. An empty cursor stands for the
     /// beginning. The first read reports an invalid cursor.
+    ///
+    /// Give the condition again with each cursor, and discard the cursor if a value of
+    /// [`eq`](Self::eq) changes.
     pub fn resume(mut self, text: &str) -> Self {
         self.resumed = (!text.is_empty()).then(|| text.to_owned());
         self

@@ -1,4 +1,4 @@
-//! Converts a struct to a tree of map fields. `docs/documents.md` describes this stored format.
+//! Converts a struct to a tree of map fields. [The parent module](super) describes the format.
 
 use std::collections::BTreeMap;
 

@@ -6,6 +6,27 @@
 //!                       └─ encode ──> difference <── encode ─┘
 //!                                         └──> edits, tried on a local copy of the map
 //! ```
+//!
+//! # The stored format
+//!
+//! A document is an ordinary map, whose fields have the names that serde gives them. Imports, the
+//! gateway and programs in other languages rely on this format.
+//!
+//! | Rust type | kind of the field |
+//! |---|---|
+//! | `Counter`, `Set`, `List`, `Max`, `Min` | `counter`, `set`, `list`, `max`, `min` |
+//! | `Flag`, `DisableFlag` | `flag`, `disable-flag` |
+//! | a struct with named fields, or a map | `map` |
+//! | `Some`, and a program's own newtype | that of the content |
+//! | `None`, and a field that serde skips | no field |
+//! | `Whole`, `Duration`, `SystemTime`, ranges, and all other types | `register` |
+//!
+//! Strings, characters and unit variants are stored as plain text, whether they are registers,
+//! elements of a set, items of a list or keys of a map. Everything else, including any `Whole`, is
+//! JSON with sorted keys. A key of a map has 1 to 255 bytes.
+//!
+//! A document or an entry of a map exists only while one of its fields is stored. A register may be
+//! stored as a default, which loses to every assigned value (`defaults.rs`).
 
 mod aliases;
 mod changes;

@@ -49,6 +49,10 @@ use wire::Key;
 /// [`BadOperation`](ErrorKind::BadOperation) if its changes differ from those that were applied.
 ///
 /// A time to live applies to all documents that the batch does not delete.
+///
+/// An empty batch, a repeated sort key, and a document of another partition key or bucket fail with
+/// [`BadRequest`](ErrorKind::BadRequest). A change with a condition needs the rights `read` and
+/// `write`.
 #[must_use = "a batch does nothing until it is awaited"]
 pub struct DocumentBatch<T> {
     target: KeyTarget,

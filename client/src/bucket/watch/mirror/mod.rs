@@ -42,6 +42,9 @@ type Finish<T, M> = dyn FnOnce(Mirror<T>) -> M + Send;
 ///
 /// Each partition of the ring moves from one state of an owner to a later one, also across a reset.
 /// During an outage the copy stays readable, and [`age`](Self::age) grows.
+///
+/// Expired keys are hidden by the local time. After an outage of more than 10 minutes, the copy may
+/// have to load a new snapshot.
 pub struct Mirror<T = State> {
     shared: Arc<Shared>,
     convert: Convert<T>,

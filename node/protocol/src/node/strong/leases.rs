@@ -10,6 +10,10 @@
 //! Expiring values are timed in the same way, with the version in place of the renewal number. A
 //! restarted owner counts from the stored time to live, so the proposer periodically stores the
 //! remaining time, under the same version.
+//!
+//! A node that was paused may deliver an acquisition after its release. The record of the release
+//! keeps it out for at least 30 minutes. Later, or while the vnode holds two million records, such
+//! an acquisition can block the lease for one time to live.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -95,7 +95,7 @@ pub enum DataCommand {
     ///
     /// Prints the maps in the order of their values. Each line has the key, its sort key if there
     /// is one, and a line of the map, with tabs between them. Without a condition, every indexed
-    /// value matches. Values are compared as text, unless the index was created with --numbers. A
+    /// value matches. Values are compared in the order of the index, which is text by default. A
     /// range can print a map once for each matching element of a set.
     ///
     /// Exit code 0 even if nothing matches, and 1 if a map is too large to read. Cannot be used

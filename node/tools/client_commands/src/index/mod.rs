@@ -45,6 +45,10 @@ pub enum IndexCommand {
     /// build. Otherwise its state is `unknown`: an owner has not answered or has not heard of the
     /// index, or this client lacks the right `monitor`. A find needs only r owners of each
     /// partition, so it may succeed in any state.
+    ///
+    /// The count of skipped values stops no find, and is approximate while owners differ. `unstored
+    /// defaults` means that maps lacked the field when the index was created: run `store_defaults`
+    /// in the program that writes them.
     List {
         /// Only the indexes of this bucket.
         bucket: Option<String>,

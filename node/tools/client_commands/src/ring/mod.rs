@@ -115,8 +115,12 @@ pub enum RingCommand {
     ///
     /// Such a partition refuses requests, because acknowledged writes may be missing. After this
     /// command it continues with what its owners still have: keys can have older values, and a
-    /// lease can have two holders for one time to live. Versions and fencing tokens still grow.
-    /// The consent lasts for an hour.
+    /// lease can have two holders for one time to live. Versions and fencing tokens still grow,
+    /// provided that the nodes have the right time. `ring remove --accept-data-loss` includes this
+    /// step.
+    ///
+    /// The consent lasts for an hour. Within that hour, every owner must either be removed, or be
+    /// up and have caught up. Otherwise `status` asks for the consent again.
     AcceptLoss {
         /// Confirm that acknowledged writes may be lost.
         #[arg(long, required = true)]

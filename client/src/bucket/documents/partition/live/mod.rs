@@ -73,6 +73,11 @@ pub struct Newest<T> {
 /// - The page does not step back, unless every node that had a shown write is unreachable.
 /// - The page needs a majority of the owners, whatever the bucket's r. Without them it stays
 ///   readable and reports an [`outage`](Self::outage). Documents still vanish when they expire.
+///
+/// A change on the page costs one poll and one scan, at most 20 times a second, and one more scan
+/// follows after five quiet seconds. A change of an older document costs one poll, an idle page two
+/// polls a minute, and a write to another partition key nothing. Each page scans for itself, so
+/// many viewers of one partition key should share a page.
 pub struct LivePage<T> {
     within: Within<T>,
     clock: Clock,

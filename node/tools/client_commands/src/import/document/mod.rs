@@ -1,4 +1,5 @@
-//! Turns a record into the edits of a document, in the encoding of `docs/documents.md`.
+//! Turns a record into the edits of a document, in the encoding that the header of
+//! `client/src/bucket/documents/mapping/mod.rs` describes.
 //!
 //! No type is guessed. That encoding stores the string `"36"` and the number 36 as the same text,
 //! so a cell is stored as written, and the struct that reads the cell decides its type.
