@@ -1,4 +1,7 @@
 //! Who sees one write also sees an earlier one of another key, in any region.
+//!
+//! If the photo has not reached the reader's region, the read waits or fails with `SessionBehind`.
+//! It never reports the photo as missing.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 use starling::prelude::*;

@@ -1,4 +1,7 @@
 //! A leaderboard: a map with each player's best score.
+//!
+//! The program sorts the scores, because an index cannot order the fields of one map. Read a board
+//! larger than 4 MiB with `scan`.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 use starling::prelude::*;

@@ -1,4 +1,6 @@
 //! A login that ends half an hour after its last use, or with a logout.
+//!
+//! `extend` writes no value, so it cannot undo a concurrent logout. Use a new token for each login.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 use std::time::Duration;

@@ -1,4 +1,11 @@
 //! An order that is placed once, however often the program tries.
+//!
+//! The order gets its number before the first attempt, and every write uses that number as its
+//! idempotency key. The cluster recognises the key for 15 minutes. A later call may sell a second
+//! item, and a missing order does not prove that nothing was sold.
+//!
+//! Trigger side effects, such as an e-mail, when `is_new()` returns `Some(true)`. After `None`, the
+//! program must check whether they have already happened.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 use starling::prelude::*;

@@ -1,4 +1,6 @@
 //! A struct of the program's own as a value, with a function that merges siblings.
+//!
+//! This `merge` brings back an address that only one sibling has removed. Documents avoid that.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 use std::collections::BTreeSet;

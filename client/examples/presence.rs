@@ -1,4 +1,6 @@
 //! Who is online: elements that expire unless they are renewed.
+//!
+//! To show the list as it changes, watch the key. A watch also reports the entries that expire.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 use std::time::Duration;

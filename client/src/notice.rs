@@ -11,7 +11,8 @@ use ring::{FormingId, Region};
 #[non_exhaustive]
 pub enum Notice {
     /// The cluster has formed again, and has none of its former data. The client has forgotten its
-    /// map, and goes on with the new cluster.
+    /// map, and goes on with the new cluster. Old contexts, sessions and watches fail. The versions
+    /// of strong keys start over, so read those keys again.
     FormedAgain {
         /// The forming that the client used before.
         old: FormingId,

@@ -35,6 +35,9 @@ pub trait Observer: Send + Sync + 'static {
 
     /// Returns the caller's current span, if its trace is sampled. The nodes add their spans to it.
     /// Called before each request for data, in the task that awaits the operation.
+    ///
+    /// With `opentelemetry`, get a `traceparent` from its `TraceContextPropagator`, and pass that
+    /// to [`TraceParent::parse`].
     fn trace_parent(&self) -> Option<TraceParent> {
         None
     }

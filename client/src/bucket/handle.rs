@@ -84,8 +84,8 @@ impl Bucket {
     }
 
     /// Removes a key of any kind: the writes that the context covers, or without a context those
-    /// that the owners have. Other concurrent writes remain. A counter restarts at zero and accepts
-    /// no context.
+    /// that the owners have. Other concurrent writes remain. A counter is
+    /// [reset](Counter::reset).
     pub fn delete(&self, key: impl Into<Key>) -> Write<Plain> {
         let mut draft = Draft::new(vec![Edit::of_key(Kind::Value, Mutation::Delete)]);
         draft.is_of_any_kind = true;

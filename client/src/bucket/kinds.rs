@@ -43,6 +43,10 @@ pub struct Register {
 }
 
 /// A maximum or a minimum of the numbers offered to it.
+///
+/// An offer is stored even if it does not change the number, so that it survives a concurrent
+/// delete. After more than 16 offers in a row that are each worse than the one before, such a
+/// delete may leave one of the earlier, better offers instead.
 #[derive(Debug, Clone)]
 pub struct Extreme {
     target: KeyTarget,
@@ -110,8 +114,12 @@ impl Counter {
         Query::whole(&self.target, Kind::Counter, Count::new)
     }
 
-    /// Resets the counter to zero. Concurrent increments still count. A context is refused,
-    /// because it cannot say how much of a counter was seen.
+    /// Resets the counter to zero. Concurrent increments still count.
+    ///
+    /// A node keeps only the running total of its increments, so it cannot remove just the part
+    /// that a reader saw. If the counter has changed since the read that gave a context, a reset
+    /// with that context can fail with [`NotCurrent`](crate::ErrorKind::NotCurrent), and writes
+    /// nothing. Read again, and use the new context. The same holds for a counter in a map.
     pub fn reset(&self) -> Write<Plain> {
         Write::new(self.target.clone(), Kind::Counter, Mutation::Delete)
     }

@@ -55,7 +55,7 @@ impl Profile {
     }
 
     /// Sets how many retries an operation may take from the retry budget. 0 turns automatic retries
-    /// off.
+    /// and hedging off.
     pub fn max_retries(mut self, max_retries: u32) -> Self {
         self.max_retries = max_retries;
         self
@@ -68,6 +68,19 @@ impl Profile {
     /// If the owner was only paused or busy for longer than this, two writers can both pass a
     /// condition, or get the same count. A grace counts only up to a third of the
     /// [`timeout`](Self::timeout).
+    ///
+    /// | the first owner | the write |
+    /// |---|---|
+    /// | is behind by writes in transit, such as a large batch | stays |
+    /// | refuses the client for its quota | stays until its timeout |
+    /// | is overloaded | leaves after the grace, counted from the write's first refusal |
+    /// | hangs, has lost power, or is cut off | leaves after the grace, counted from its silence |
+    /// | was killed | leaves once the node's port has refused the client and the next owner |
+    /// | was stopped, is starting or catching up, or has a full or failed disk | leaves at once |
+    ///
+    /// A node that lags behind the other owners gets no grace. Neither does a node that the client
+    /// cannot connect to, or that the cluster considered down when the client started. Blind puts,
+    /// strong keys and leases need no grace.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = grace;
         self

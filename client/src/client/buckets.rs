@@ -228,6 +228,10 @@ impl NewBucket {
     /// Lets whole keys expire, whatever their kind. A time to live then applies to the key, and can
     /// be [extended](crate::Bucket::extend). This setting cannot be changed later.
     ///
+    /// Writes to such a bucket take an extra round trip between nodes. If a `Renewed` bucket gets a
+    /// default time to live later, each key gets it with its next write, unless the key's time to
+    /// live was removed. A write never shortens the time to live by renewing it.
+    ///
     /// ```no_run
     /// # async fn run(client: starling::Client) -> Result<(), starling::Error> {
     /// use starling::{KeyExpiry, Kind};

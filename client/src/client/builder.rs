@@ -105,7 +105,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the defaults for all operations.
+    /// Sets the defaults for all operations. The profile replaces any timeout, grace or scope that
+    /// the URL or an earlier call has set.
     pub fn default_profile(mut self, profile: Profile) -> Self {
         self.profile = profile;
         self

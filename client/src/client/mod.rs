@@ -74,6 +74,9 @@ impl Client {
     /// Returns a clone whose operations are background work. Nodes give them the time that live
     /// traffic leaves, and always a small share. Their guarantees are the same.
     ///
+    /// Access rules and quotas apply as usual. A node may hold a background request back for half
+    /// of an attempt's timeout, so give a job a generous timeout. Leases are never held back.
+    ///
     /// ```no_run
     /// # async fn run(client: starling::Client) -> Result<(), starling::Error> {
     /// let reports = client.background().bucket("reports");

@@ -19,6 +19,8 @@
 //! The nodes are the real ones, and speak QUIC on loopback. They run on threads of the test and
 //! keep their data in memory, so nothing has to be installed, and none outlives the test. Each
 //! cluster has its own ports and certificates, so tests can run at the same time.
+//!
+//! The crate has fallbacks for macOS, but is untested there.
 
 #![deny(missing_docs)]
 #![deny(clippy::expect_used)]

@@ -73,6 +73,9 @@ pub use update::{ModifyTyped, TryModifyTyped};
 /// sorted, so that a repeated write has the same bytes. A `HashSet` cannot be sorted: use a
 /// `BTreeSet` in a value that you may resend under an idempotency key.
 ///
+/// Mark a field that you add later with `#[serde(default)]`. The `update` of an older program
+/// erases the fields that it does not know; [`Documents`](crate::Documents) keep them.
+///
 /// # Elements of sets
 ///
 /// Two elements are equal if their *bytes* are equal. So all versions of all programs that use the

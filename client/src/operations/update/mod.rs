@@ -80,7 +80,8 @@ impl<M: Modify> Update<M> {
     write_options!(rounds.options, rounds.target);
 
     /// Lets the new value expire when the old one would have, if at all. A new key gets the
-    /// bucket's default.
+    /// bucket's default. If a deleted or expired key must not be created again, use `try_update`,
+    /// and refuse a missing value.
     pub fn keep_ttl(mut self) -> Self {
         self.rounds.options.ttl = Ttl::Keep;
         self

@@ -1,6 +1,15 @@
-"""The recipes of docs/recipes.md in Python: python3 recipes.py URL TOKEN_FILE
+"""Recipes in Python: python3 recipes.py URL TOKEN_FILE
 
-`starling_client` is generated from the gateway's /v1/openapi.json, as that page shows.
+They show a cart, a rate limit, stock, orders, reading your own writes, a lock and a unique name.
+`starling_client` is generated from the gateway's API. With `starling demo --skip-job --ready-file
+demo.env` running, in the checkout:
+
+    . ./demo.env && echo "$STARLING_TOKEN" > token
+    python3 -m venv venv && . venv/bin/activate
+    pip install openapi-python-client
+    curl -H "Authorization: Bearer $STARLING_TOKEN" -O "$STARLING_GATEWAY_URL/v1/openapi.json"
+    openapi-python-client generate --path openapi.json --meta none --output-path starling_client
+    PYTHONPATH=. python3 node/fronts/gateway/examples/recipes.py "$STARLING_GATEWAY_URL" token
 """
 
 import sys

@@ -26,6 +26,27 @@ use views::text::escape;
 #[derive(Debug, Clone, Subcommand)]
 pub enum BucketCommand {
     /// Create a bucket. Does nothing if it exists with the same properties.
+    ///
+    /// After `bucket set` has changed the defaults, only --kind, --n and --key-expiry must match.
+    /// Creating a bucket needs a majority of the nodes that own data, counted across all regions.
+    ///
+    /// To change the kind, or to rename keys, copy the keys into a new bucket while your
+    /// application keeps running. (To change only the bucket's name, use `restore --into`.)
+    ///
+    /// 1: Create the new bucket, and grant the rights on it.
+    ///
+    /// 2: Feed `starling watch OLD --json --cursor move.cursor --once` to a script that converts
+    /// each event, and writes it to the new bucket. The first run prints all keys, and later runs
+    /// print what has changed. An event has a state, not a difference, and may arrive twice. So the
+    /// script must replace what the new key holds; for a counter, add what is missing. It must also
+    /// pass the expiry on, and handle removals and the parts of large keys. If the script fails, or
+    /// gets a `reset`, delete the cursor file, empty the new bucket and start again.
+    ///
+    /// 3: Repeat that until a run is short. Then stop the writers, and repeat it until a run prints
+    /// no change.
+    ///
+    /// 4: Compare exports of both buckets. They read from a quorum, so they reveal a write that the
+    /// watch has yet to deliver. Then start the application on the new bucket.
     Create {
         /// The bucket's name: 1 to 255 letters, digits, '.', '_' and '-'.
         name: String,
@@ -53,6 +74,12 @@ pub enum BucketCommand {
         name: String,
     },
     /// Change the given defaults of a bucket. Requests can override them.
+    ///
+    /// --max-size counts one uncompressed copy of the data, plus about 100 bytes for each row, but
+    /// no expired or deleted keys. Nodes estimate the size, so a fast writer can overshoot the
+    /// limit. `status` warns at 80 %. Backups include the limit.
+    ///
+    /// If you change back from `--siblings latest`, siblings that were only hidden reappear.
     Set {
         /// The bucket's name.
         name: String,
@@ -64,8 +91,14 @@ pub enum BucketCommand {
         accept_data_loss: bool,
     },
     /// Delete all keys of a bucket, and keep the bucket. This cannot be undone.
+    ///
+    /// The bucket keeps its defaults and the definitions of its indexes. Disk space is freed in the
+    /// background. Earlier contexts and cursors are refused afterwards.
     Empty(Deletion),
     /// Delete a bucket with all its keys. This cannot be undone; the name can be used again.
+    ///
+    /// Access rules belong to the name, so they stay. The cluster remembers the name of every
+    /// dropped bucket, up to a limit, so tests should reuse their bucket names.
     Drop(Deletion),
 }
 

@@ -32,6 +32,9 @@ pub enum ScanCommand {
     /// List the keys of a bucket, in no particular order.
     ///
     /// Prints one key per line, with a tab before its sort key. Cannot be used with --session.
+    ///
+    /// To count the keys exactly, pipe the list to `wc -l`. The list is not a snapshot: keys that
+    /// are created or deleted meanwhile may or may not appear.
     Keys {
         /// The bucket, of any kind.
         bucket: String,
