@@ -1,4 +1,4 @@
-# Alerts for the nodes of a Starling cluster: docs/observe.md.
+# Alerts for the nodes of a Starling cluster: docs/operate.md.
 groups:
   - name: starling
     rules:
@@ -8,21 +8,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
-          runbook_url: docs/troubleshoot.md#a-node-does-not-start
+          runbook_url: docs/troubleshoot.md#a-node-is-down
       - alert: StarlingMemberDown
         expr: starling_member_state == 2
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} considers {{ $labels.name }} down."
-          runbook_url: docs/troubleshoot.md#read-starling-status
+          runbook_url: docs/troubleshoot.md#a-node-is-down
       - alert: StarlingQuorumLost
         expr: starling_partitions{state=~"below_quorum|unavailable"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} reaches no majority of the owners of some keys."
-          runbook_url: docs/troubleshoot.md#read-starling-status
+          runbook_url: docs/troubleshoot.md#a-node-is-down
       - alert: StarlingRegionUnreachable
         expr: starling_region_nodes_up == 0
         for: 1m
@@ -36,14 +36,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Region {{ $labels.region }} lacks old writes of {{ $labels.instance }}."
-          runbook_url: docs/regions.md#see-how-far-a-region-is-behind
+          runbook_url: docs/regions.md#a-region-is-cut-off
       - alert: StarlingNotReady
         expr: starling_ready == 0 unless on (instance) starling_problem{code=~"guest|left"}
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is not ready; its /readyz says why."
-          runbook_url: docs/troubleshoot.md#it-is-3-am
+          runbook_url: docs/troubleshoot.md#a-node-is-not-ready
       - alert: StarlingNodeProblem
         expr: starling_problem{code=~"store_failed|duplicate|certificate_expired"} > 0
         for: 1m
@@ -61,7 +61,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "More than 1 % of the requests at {{ $labels.instance }} fail."
-          runbook_url: docs/troubleshoot.md#it-is-3-am
+          runbook_url: docs/troubleshoot.md#clients-get-errors
       - alert: StarlingRequestsSlow
         expr: |-
           histogram_quantile(0.99, sum by (instance, le) (
@@ -77,14 +77,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes for lack of space."
-          runbook_url: docs/disk-problems.md#the-disk-is-full
+          runbook_url: docs/troubleshoot.md#the-disk-is-full
       - alert: StarlingDiskFilling
         expr: starling_disk_free_bytes < starling_store_bytes / 2
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has less than half as much free as it stores."
-          runbook_url: docs/disk-problems.md#the-disk-is-full
+          runbook_url: docs/troubleshoot.md#the-disk-is-full
       - alert: StarlingDiskDamaged
         expr: |-
           starling_vnodes_quarantined > 0 or starling_hints_damaged > 0
@@ -94,14 +94,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found damaged data."
-          runbook_url: docs/disk-problems.md#the-disk-is-damaged
+          runbook_url: docs/troubleshoot.md#the-disk-is-damaged
       - alert: StarlingDiskFails
         expr: increase(starling_failed_commits_total[10m]) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write to its disk."
-          runbook_url: docs/disk-problems.md#the-disk-hangs-or-fails
+          runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
       - alert: StarlingOwnerLags
         expr: |-
           starling_overdue_there_dots > 0
@@ -110,7 +110,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A peer of {{ $labels.instance }} is up, and does not store its writes."
-          runbook_url: docs/disk-problems.md#the-disk-hangs-or-fails
+          runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
       - alert: StarlingCatchingUp
         expr: |-
           starling_vnodes_catching_up + starling_vnodes_recovering_votes > 0
@@ -120,14 +120,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Vnodes of {{ $labels.instance }} do not catch up."
-          runbook_url: docs/troubleshoot.md#it-is-3-am
+          runbook_url: docs/troubleshoot.md#a-node-is-not-ready
       - alert: StarlingRefillStalled
         expr: starling_refill_stalled_seconds > 120
         for: 3m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has stopped receiving the data that it lacks."
-          runbook_url: docs/ring.md#follow-a-refill
+          runbook_url: docs/troubleshoot.md#a-node-is-not-ready
       - alert: StarlingNodeLags
         expr: starling_problem{code="lagging"} == 1
         for: 5m
@@ -141,7 +141,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is near its limit of client connections."
-          runbook_url: docs/troubleshoot.md#it-is-3-am
+          runbook_url: docs/troubleshoot.md#clients-get-errors
       - alert: StarlingSweepBlocked
         expr: starling_sweep_blocked == 1
         for: 5m
@@ -155,21 +155,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "An owner will soon have to copy whole vnodes from {{ $labels.instance }}."
-          runbook_url: docs/disk-problems.md#the-disk-is-full
+          runbook_url: docs/troubleshoot.md#a-node-stays-away
       - alert: StarlingIdSpaceFilling
         expr: starling_id_space_used_percent >= 25
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "A node is away, and retried writes at {{ $labels.instance }} may soon count twice."
-          runbook_url: docs/troubleshoot.md#the-space-for-operation-ids-fills-up
+          runbook_url: docs/troubleshoot.md#a-node-stays-away
       - alert: StarlingHintsKept
         expr: starling_hints > 0
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps writes for an owner that stays down."
-          runbook_url: docs/troubleshoot.md#read-starling-status
+          runbook_url: docs/troubleshoot.md#a-node-stays-away
       - alert: StarlingOverloaded
         expr: |-
           starling_store_pressure > 0 or rate(starling_expired_requests_total[5m]) > 1
@@ -178,21 +178,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is short of CPU, memory or disk bandwidth."
-          runbook_url: docs/troubleshoot.md#it-is-3-am
+          runbook_url: docs/troubleshoot.md#requests-have-become-slow
       - alert: StarlingClientsRefused
         expr: rate(starling_refusals_total[5m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps refusing a client; its audit log says which."
-          runbook_url: docs/troubleshoot.md#it-is-3-am
+          runbook_url: docs/troubleshoot.md#clients-get-errors
       - alert: StarlingClockWrong
         expr: starling_clock_ahead_seconds != 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is wrong."
-          runbook_url: docs/troubleshoot.md#it-is-3-am
+          runbook_url: docs/troubleshoot.md#a-clock-is-wrong
       - alert: StarlingCertificateExpires
         expr: |-
           starling_certificate_end_seconds - time() < 30 * 86400
@@ -201,4 +201,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} or of its clients expires within 30 days."
-          runbook_url: docs/troubleshoot.md#it-is-3-am
+          runbook_url: docs/operate.md#renew-a-certificate

@@ -12,7 +12,7 @@ tests:
           - exp_labels: {instance: a, job: starling, severity: warning}
             exp_annotations:
               summary: Prometheus cannot scrape a.
-              runbook_url: docs/troubleshoot.md#a-node-does-not-start
+              runbook_url: docs/troubleshoot.md#a-node-is-down
   - interval: 1m
     input_series:
       - {series: 'starling_member_state{instance="a",name="kv-2"}', values: 0 2x80}
@@ -24,7 +24,7 @@ tests:
           - exp_labels: {instance: a, name: kv-2, severity: warning}
             exp_annotations:
               summary: a considers kv-2 down.
-              runbook_url: docs/troubleshoot.md#read-starling-status
+              runbook_url: docs/troubleshoot.md#a-node-is-down
   - interval: 1m
     input_series:
       - {series: 'starling_partitions{instance="a",state="below_quorum"}', values: 0 9x80}
@@ -36,7 +36,7 @@ tests:
           - exp_labels: {instance: a, state: below_quorum, severity: critical}
             exp_annotations:
               summary: a reaches no majority of the owners of some keys.
-              runbook_url: docs/troubleshoot.md#read-starling-status
+              runbook_url: docs/troubleshoot.md#a-node-is-down
   - interval: 1m
     input_series:
       - {series: 'starling_ready{instance="a"}', values: 1 0x80}
@@ -48,7 +48,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a is not ready; its /readyz says why.
-              runbook_url: docs/troubleshoot.md#it-is-3-am
+              runbook_url: docs/troubleshoot.md#a-node-is-not-ready
   - interval: 1m
     input_series:
       - {series: 'starling_problem{instance="a",code="duplicate"}', values: _ 1x80}
@@ -73,7 +73,7 @@ tests:
           - exp_labels: {instance: a, severity: critical}
             exp_annotations:
               summary: More than 1 % of the requests at a fail.
-              runbook_url: docs/troubleshoot.md#it-is-3-am
+              runbook_url: docs/troubleshoot.md#clients-get-errors
   - interval: 1m
     input_series:
       - {series: 'starling_disk_full{instance="a"}', values: 0 1x80}
@@ -85,7 +85,7 @@ tests:
           - exp_labels: {instance: a, severity: critical}
             exp_annotations:
               summary: a refuses writes for lack of space.
-              runbook_url: docs/disk-problems.md#the-disk-is-full
+              runbook_url: docs/troubleshoot.md#the-disk-is-full
   - interval: 1m
     input_series:
       - {series: 'starling_disk_free_bytes{instance="a"}', values: 90 40x80}
@@ -98,7 +98,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a has less than half as much free as it stores.
-              runbook_url: docs/disk-problems.md#the-disk-is-full
+              runbook_url: docs/troubleshoot.md#the-disk-is-full
   - interval: 1m
     input_series:
       - {series: 'starling_corruptions_total{instance="a"}', values: 0x20 1x60}
@@ -110,7 +110,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a has found damaged data.
-              runbook_url: docs/disk-problems.md#the-disk-is-damaged
+              runbook_url: docs/troubleshoot.md#the-disk-is-damaged
   - interval: 1m
     input_series:
       - {series: 'starling_failed_commits_total{instance="a"}', values: 0+1x80}
@@ -122,7 +122,7 @@ tests:
           - exp_labels: {instance: a, severity: critical}
             exp_annotations:
               summary: a cannot write to its disk.
-              runbook_url: docs/disk-problems.md#the-disk-hangs-or-fails
+              runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
   - interval: 1m
     input_series:
       - {series: 'starling_overdue_there_dots{instance="a"}', values: 0 7x80}
@@ -135,7 +135,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: A peer of a is up, and does not store its writes.
-              runbook_url: docs/disk-problems.md#the-disk-hangs-or-fails
+              runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
   - interval: 1m
     input_series:
       - {series: 'starling_vnodes_catching_up{instance="a"}', values: 0 3x80}
@@ -148,7 +148,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: Vnodes of a do not catch up.
-              runbook_url: docs/troubleshoot.md#it-is-3-am
+              runbook_url: docs/troubleshoot.md#a-node-is-not-ready
   - interval: 1m
     input_series:
       - {series: 'starling_refill_stalled_seconds{instance="a"}', values: 0+60x80}
@@ -164,7 +164,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a has stopped receiving the data that it lacks.
-              runbook_url: docs/ring.md#follow-a-refill
+              runbook_url: docs/troubleshoot.md#a-node-is-not-ready
   - interval: 1m
     input_series:
       - {series: 'starling_problem{instance="b", code="lagging"}', values: 1x20}
@@ -179,7 +179,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a is near its limit of client connections.
-              runbook_url: docs/troubleshoot.md#it-is-3-am
+              runbook_url: docs/troubleshoot.md#clients-get-errors
       - {alertname: StarlingNodeLags, eval_time: 2m}
       - {alertname: StarlingSweepBlocked, eval_time: 2m}
       - alertname: StarlingNodeLags
@@ -208,7 +208,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: An owner will soon have to copy whole vnodes from a.
-              runbook_url: docs/disk-problems.md#the-disk-is-full
+              runbook_url: docs/troubleshoot.md#a-node-stays-away
   - interval: 1m
     input_series:
       - {series: 'starling_id_space_used_percent{instance="a"}', values: 0 30x80}
@@ -220,7 +220,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: A node is away, and retried writes at a may soon count twice.
-              runbook_url: docs/troubleshoot.md#the-space-for-operation-ids-fills-up
+              runbook_url: docs/troubleshoot.md#a-node-stays-away
   - interval: 1m
     input_series:
       - {series: 'starling_hints{instance="a"}', values: 0 5x80}
@@ -232,7 +232,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a keeps writes for an owner that stays down.
-              runbook_url: docs/troubleshoot.md#read-starling-status
+              runbook_url: docs/troubleshoot.md#a-node-stays-away
   - interval: 1m
     input_series:
       - {series: 'starling_pauses_total{instance="a"}', values: 0+1x80}
@@ -244,7 +244,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a is short of CPU, memory or disk bandwidth.
-              runbook_url: docs/troubleshoot.md#it-is-3-am
+              runbook_url: docs/troubleshoot.md#requests-have-become-slow
   - interval: 1m
     input_series:
       - {series: 'starling_refusals_total{instance="a"}', values: 0+1x80}
@@ -256,7 +256,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a keeps refusing a client; its audit log says which.
-              runbook_url: docs/troubleshoot.md#it-is-3-am
+              runbook_url: docs/troubleshoot.md#clients-get-errors
   - interval: 1m
     input_series:
       - {series: 'starling_clock_ahead_seconds{instance="a"}', values: 0 -2+0x80}
@@ -268,7 +268,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: The clock of a is wrong.
-              runbook_url: docs/troubleshoot.md#it-is-3-am
+              runbook_url: docs/troubleshoot.md#a-clock-is-wrong
   - interval: 1m
     input_series:
       - {series: 'starling_certificate_end_seconds{instance="a"}', values: 9000000 2000000x80}
@@ -280,7 +280,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: A certificate of a or of its clients expires within 30 days.
-              runbook_url: docs/troubleshoot.md#it-is-3-am
+              runbook_url: docs/operate.md#renew-a-certificate
   - interval: 1m
     input_series:
       - {series: 'starling_region_nodes_up{instance="a",region="west"}', values: 3 0x40 3x40}
@@ -301,7 +301,7 @@ tests:
           - exp_labels: {instance: a, region: west, severity: warning}
             exp_annotations:
               summary: Region west lacks old writes of a.
-              runbook_url: docs/regions.md#see-how-far-a-region-is-behind
+              runbook_url: docs/regions.md#a-region-is-cut-off
   - interval: 1m
     input_series:
       - series: 'starling_operation_seconds_bucket{instance="a",kind="read",le="0.1"}'

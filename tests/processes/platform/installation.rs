@@ -1,4 +1,4 @@
-//! Installs a cluster as docs/operate.md and `deploy/compose.yaml` say, on machines that are
+//! Installs a cluster as `deploy/README.md` and `deploy/compose.yaml` say, on machines that are
 //! network namespaces. Each has its own `/etc/starling`; only the data directory is not the
 //! default one.
 
@@ -29,7 +29,7 @@ async fn the_cluster_of_the_manual_forms_and_grows() -> anyhow::Result<()> {
     else {
         return Ok(());
     };
-    let mut page = Page::read("docs/reference/clusters.md")?;
+    let mut page = Page::read("deploy/README.md")?;
     // The blocks are indented as the items of a list.
     page.text = page.text.replace("\n   ", "\n");
     let [certify, config, connect, ..] = page.blocks_below("Create a cluster without `setup`")?[..]
