@@ -1,4 +1,9 @@
 //! A rate limit that takes one round trip for each request.
+//!
+//! The limit is exact while the key's first owner counts all requests. While callers switch to the
+//! next owner, it can be off by the requests in flight. With w below a majority, each side of a
+//! network partition allows up to the limit. Regions also allow what is still in transit between
+//! them, and each allows the whole limit while their link is down.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 use std::time::Duration;

@@ -86,6 +86,15 @@ impl Bucket {
     /// Removes a key of any kind: the writes that the context covers, or without a context those
     /// that the owners have. Other concurrent writes remain. A counter is
     /// [reset](Counter::reset).
+    ///
+    /// A large key is deleted as quickly as a small one, except for a map with many counters. A
+    /// delete that resets more than `limits.rows_per_operation` rows of counters, or fewer under a
+    /// long key, takes several steps, and readers see each step. After `MaybeApplied`, delete again
+    /// to finish. In a batch, or with a context or a condition, such a delete fails with
+    /// `TooLarge`.
+    ///
+    /// Like a conditional write, the delete of a map gives a silent or overloaded first owner its
+    /// [grace](crate::Profile::grace), so that no concurrent update leaves fields behind.
     pub fn delete(&self, key: impl Into<Key>) -> Write<Plain> {
         let mut draft = Draft::new(vec![Edit::of_key(Kind::Value, Mutation::Delete)]);
         draft.is_of_any_kind = true;

@@ -56,6 +56,9 @@ impl Profile {
 
     /// Sets how many retries an operation may take from the retry budget. 0 turns automatic retries
     /// and hedging off.
+    ///
+    /// Cheap retries do not count, such as those after `Overloaded`, `Unavailable`, `NotOwner` or a
+    /// failed connection attempt.
     pub fn max_retries(mut self, max_retries: u32) -> Self {
         self.max_retries = max_retries;
         self

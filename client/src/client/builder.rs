@@ -87,6 +87,9 @@ impl ClientBuilder {
     /// Sets the zone in which this program runs. Requests then go to an owner in that zone while it
     /// is healthy, except for writes whose result depends on their coordinator. Those include all
     /// writes of maps and documents, whose reads prefer the zone only if r + w > n.
+    ///
+    /// The first owner also gets requests for strong keys, deletes of values, and writes with a
+    /// condition, an idempotency key or a time to live.
     pub fn zone(mut self, zone: impl Into<String>) -> Self {
         self.zone = Some(zone.into());
         self

@@ -104,6 +104,14 @@ macro_rules! write_options {
 
         /// Derives the operation id from a string that the program chooses, such as an order
         /// number. The same string on the same key is the same operation, in every process.
+        ///
+        /// A different change under the same name fails with
+        /// [`BadOperation`](crate::ErrorKind::BadOperation). During a network partition, however,
+        /// two owners can each accept one of the changes, and both then take effect. Two puts count
+        /// as attempts of the same write, so the key keeps one of the two values.
+        ///
+        /// A retry also fails with `BadOperation` if the write could extend its key's time to live,
+        /// and the key has expired since. Send that write again under a new name.
         pub fn idempotency_key(self, name: &str) -> Self {
             let target = &self.$($target).+;
             let operation =

@@ -84,6 +84,18 @@ impl<M> Write<M> {
     /// Sets the context that the write is based on. It comes from a read or from an earlier write
     /// of the same key. A write without a context is [*blind*](Self::blind): a value becomes a
     /// sibling of existing ones, and a removal removes everything that the owners have.
+    ///
+    /// Contexts do not expire. But the context of a retried write, or of a read while an owner was
+    /// away, may cover only one copy of that write. From about 30 minutes later, a delete or an
+    /// overwrite with such a context fails with [`NotCurrent`](crate::ErrorKind::NotCurrent): read
+    /// the key, and use the new context.
+    ///
+    /// The removal of a counter may fail in the same way if the counter has changed since the read,
+    /// or if the context came from an increment and other clients have incremented the counter too.
+    ///
+    /// The context of a write to a register covers only that write. If its owner had missed an
+    /// older value, a delete with that context leaves the older value. The context of a read has no
+    /// such gap.
     pub fn context(mut self, context: &Context) -> Self {
         self.draft.context = Some(context.clone());
         self.draft.is_blind = false;
@@ -107,6 +119,9 @@ impl<M> Write<M> {
     /// network partitions: two such writes through different coordinators can both succeed and
     /// leave siblings. But siblings become rare, because writers usually share a coordinator, which
     /// detects the conflict.
+    ///
+    /// The condition does not notice a delete or an expiry. For that, use
+    /// [`only_if_unchanged`](Self::only_if_unchanged).
     pub fn only_if_current(mut self) -> Self {
         self.draft.condition = Condition::Current;
         self
@@ -156,6 +171,14 @@ impl<M> Write<M> {
     /// Requests the key's state right after this write, for which the coordinator first hears w
     /// owners. A repeated increment returns its own number; other repeated writes may return a
     /// later state.
+    ///
+    /// The state includes every write that was acknowledged before. While one owner coordinates a
+    /// counter, 40 concurrent increments return 1 to 40. Two coordinators may return the same
+    /// number to concurrent increments.
+    ///
+    /// A repeated increment gets its own number only if its first attempt also asked for the value.
+    /// That holds for a counter in a map too, unless the map has expired since. The map's other
+    /// fields show their current state.
     pub fn return_value(mut self) -> Self {
         self.options.returns_value = true;
         self

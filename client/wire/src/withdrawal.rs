@@ -10,6 +10,9 @@
 //!   Withdraw(owner) ── accepted ──> the next owner ── none is left ──> NotApplied
 //!          └── the id is in use ──> Confirm(owner): the write again, for its acknowledgements
 //! ```
+//!
+//! The outcome stays unknown if an owner in doubt has left the ring, or if a resend was cancelled.
+//! It also does for a write with an idempotency key, which another process may have sent too.
 
 use crate::{Edit, Kind, Mutation};
 use ring::{NodeId, mutant};

@@ -524,7 +524,7 @@ const INTRODUCTION: &str = "\
 # Who may do what
 
 What a node has answered to each kind of request from each kind of caller that connects as a \
-client. The requests concern the bucket `carts`. The [access rules](../access.md) are enforced in \
-all columns but the first. The client with `read` is named `reader`, and may check its own rights. \
-A dash is the error `Denied`.
+client. The requests concern the bucket `carts`. The [access rules](../security.md) are enforced \
+in all columns but the first. The client with `read` is named `reader`, and may check its own \
+rights. A dash is the error `Denied`.
 ";

@@ -11,7 +11,9 @@
 //!
 //! Removals and writes that depend on the key's state always begin with a clock query. The vnode
 //! may also request a query for a retry, for an offer to a full row, and for a write over another
-//! client's recent write (`vnode/plan/late_attempts.rs`).
+//! client's recent write (`vnode/plan/late_attempts.rs`). A write depends on the state if it
+//! returns its value, has a condition, changes a key that expires as a whole, overwrites with a
+//! time to live, or adds to a sketch.
 //!
 //! An owner with a stalled disk reports its clock from memory, but answers no pull. Any quorum will
 //! do, so the clock of another owner then takes its place.
@@ -24,6 +26,9 @@
 //! The removal of a range searches for all events of its context, but for at most half of the
 //! timeout: the events may exist only in a region that is cut off. So does a write whose condition
 //! has failed at a vnode that lacks some of these events, also with w = 1.
+//!
+//! A write in a session, with the context of a collection, or beside full disks does not turn away
+//! from a stalled owner that alone has its events. Such a write can fail as not applied.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

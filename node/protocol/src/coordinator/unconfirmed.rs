@@ -9,6 +9,13 @@
 //! ```text
 //!   unconfirmed ──> read the other owners ──> owners pull the version ──> read again ──> answer
 //! ```
+//!
+//! A read that begins within `YOUNG_MS` of a late attempt at a paused node may therefore show the
+//! attempt. Later writes ignore it.
+//!
+//! Owners cannot exchange a version if a disk has used up its reserve, or if the event logs are
+//! truncated. The read then cannot tell a late attempt from a write that fewer than `r` owners
+//! have. It leaves out the owners with that version, and fails if too few remain.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

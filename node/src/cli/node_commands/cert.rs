@@ -79,6 +79,8 @@ pub(crate) enum CertCommand {
     ///
     /// Exit code 3 if some nodes have not confirmed it. The key is then revoked at the other nodes,
     /// which tell the missing nodes as soon as they can.
+    ///
+    /// You cannot revoke the certificate that you run the command with, or that of the authority.
     Revoke(RevokeOptions),
 }
 

@@ -29,6 +29,15 @@ use starling::{Client, ClientBuilder};
 pub(super) struct ExposureOptions {
     /// Read a token of 16 characters or more from this file, or users with their passwords and
     /// rights. Changes apply within seconds. Without it, a new token is printed to the terminal.
+    ///
+    /// A file of users is in TOML, with a table for each user. `passwords` lists the user's
+    /// passwords. `access` is `read`, `write` or `flush`; `write` also allows creating buckets,
+    /// changing indexes and running scripts on keys. `databases` at a Redis front and `buckets` at
+    /// a gateway say where. `dashboard = true` allows the dashboard and /v1/status, which show the
+    /// names of all buckets.
+    ///
+    /// A file with a mistake is logged, and the previous users stay. A wrong password is answered
+    /// after a second.
     #[arg(long, value_name = "FILE", env = "STARLING_TOKEN_FILE")]
     token_file: Option<PathBuf>,
     /// Serve TLS with this chain of certificates, PEM.

@@ -12,7 +12,8 @@
 //! was unmounted in between may have lost some of that, with the same kernel.
 //!
 //! The mount decides only where the superblock is unknown. That errs on the safe side: under
-//! systemd or in a container, each start has new mounts of the same superblock.
+//! systemd or in a container, each start has new mounts of the same superblock. The superblock is
+//! known only on ext4, XFS and F2FS, and only if the node can read `/sys`.
 //!
 //! After a failed sync nobody knows what the page cache is worth: the kernel marks the pages as
 //! clean although they are not on the disk. The record then names no boot, which equals none.

@@ -10,6 +10,9 @@
 //!
 //! The file itself is left to the kernel's writeback, because a second sync would double the
 //! latency of `synced` writes. So a power failure may set it back by about half a minute.
+//!
+//! Damage to the writes that were synced in that time then looks like a torn tail. The node logs a
+//! warning, and catches up as after any power failure.
 
 use std::fs::{self, File};
 use std::io;

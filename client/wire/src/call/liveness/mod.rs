@@ -16,6 +16,8 @@
 //! A firewall that rejects one client's packets looks like a closed port to that client. So the
 //! next owner is asked to knock at the node, as a *witness*. The port is checked before the node
 //! counts as silent, so that the two waits overlap.
+//!
+//! A firewall that also rejects the packets of the witness looks like a kill, and ends the grace.
 
 #[cfg(test)]
 mod tests;

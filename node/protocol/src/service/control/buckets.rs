@@ -3,6 +3,11 @@
 //! Every change is decided by a ballot, and then spread. Creating a bucket that exists needs none,
 //! because programs do it at every start: the node asks the others whether it was dropped, and
 //! trusts its own record if they do not answer.
+//!
+//! A node that has not learnt of a change keeps using the bucket's old defaults. If it has missed
+//! that the bucket was emptied or dropped, it can still answer a read with r = 1, and accept a
+//! sloppy write or a write with w = 1, which is then lost. It never brings the bucket or its keys
+//! back.
 
 use std::collections::BTreeSet;
 

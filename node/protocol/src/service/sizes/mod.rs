@@ -5,6 +5,10 @@
 //! the bytes that it finds by the share of all tokens that it has passed. An estimate rests on as
 //! few of the latest steps as have enough keys of its bucket, so it follows a growing one quickly.
 //! Only rows that readers see count: what has expired or was deleted may wait for an absent owner.
+//!
+//! So a fast writer overshoots a limit by a few seconds of writes, or by up to `MAX_STEPS` seconds
+//! if the bucket is a small part of the store. In a large store, a bucket with only a few huge keys
+//! is underestimated.
 
 mod shown;
 #[cfg(test)]

@@ -18,6 +18,9 @@
 //!
 //! Keys that expire as a whole are also removed by events, and the sweep only finds these keys
 //! (`lifetimes`). At the first owner, the sweep also finds the counters to fold (`folds`).
+//!
+//! A node whose time is minutes behind may show a value or an element that has expired and was then
+//! deleted.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

@@ -5,7 +5,7 @@
 //! A client that gets no answer resends its operation under the same id, perhaps to another
 //! coordinator. Within the [`RetryWindow`], the operation counts once, however many attempts
 //! arrive, wherever and in whatever order. A late attempt does not undo later writes or bring back
-//! deleted data. The limits are in `docs/reference/edge-cases.md`.
+//! deleted data. The exceptions are under [Limits](#limits).
 //!
 //! There is no leader, so two coordinators may each apply an attempt. Each such *application* is a
 //! span of consecutive dots. Events at the same offset, or *place*, of two spans are *duplicates*.
@@ -58,6 +58,24 @@
 //! | `siblings` | the versions that a retry must not overwrite | 4 |
 //! | `reused_ids` | different requests under the same id | 4 |
 //! | `plan/late_attempts` | attempts that run after their client has moved on | 1, 4 |
+//!
+//! # Limits
+//!
+//! - A retried write can remain beside the write that replaced it, if all owners that applied the
+//!   retry lose their disks, or if the space for records runs out during a network partition.
+//! - A result can be off by a late attempt while a disk has no reserve left to store the attempt's
+//!   removal. If the attempt was truncated from the log, that lasts until the full sync has ended.
+//! - If a late attempt has replaced another client's concurrent write to a register, a maximum or a
+//!   minimum, a delete that has not seen that write leaves the attempt's value (4 wins against 3).
+//! - Each attempt counts a time to live from its own arrival. So a key may expire late, or briefly
+//!   show again, by less than the write's latency. For a sibling or a list item with a time to live
+//!   of its own, that time can begin as late as the end of the owner's pause.
+//! - If a key expires while a write to it is retried, the write may extend the key or create it
+//!   again.
+//!
+//! Further limits are in the modules that cause them: `spare_records`, `vnode/core/cap.rs`,
+//! `vnode/core/donor/bundle.rs`, `vnode/core/plan/old_contexts.rs` and
+//! `coordinator/unconfirmed.rs`.
 
 mod ages;
 mod aliases;

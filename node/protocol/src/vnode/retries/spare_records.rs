@@ -6,6 +6,14 @@
 //!
 //! The space is limited, and goes to the records that expire first. Most retries happen at the
 //! start of an absence, before the clients have learnt to avoid the node.
+//!
+//! A node's spare records may take half of `limits.event_log`. Each vnode gets at least
+//! `least_spare_records`, and at most half of its limit of records.
+//!
+//! A write that is first sent after the space is full can count twice if it is retried, and if it
+//! is sloppy, has w = 1, spends from a bounded counter, or loses the disk of its coordinator. A
+//! bounded counter is still never oversold. Other writes rely on the records that a cut keeps
+//! (`vnode/core/cap.rs`).
 
 use crate::vnode::retries::Record;
 use crdt::dots::DotSet;

@@ -16,6 +16,14 @@
 //!
 //! A sync resumes at the last stored page after a restart of either side, also from another source
 //! (`progress`). A sync that no owner can continue is abandoned.
+//!
+//! During a sync, the vnode serves no watch, backup or strong key. If all healthy owners copy from
+//! a sick node, those requests wait for the copy. A read that only this vnode answers may show a
+//! part of an atomic write.
+//!
+//! If the source goes down, the copy may hold a delete that no running owner has logged. A session
+//! or a monotonic read that has seen this delete may then see the value again at a third owner,
+//! unless it reads with a majority.
 
 use bytes::Bytes;
 

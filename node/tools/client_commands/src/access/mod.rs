@@ -26,13 +26,15 @@ pub enum AccessCommand {
     /// `read` allows reading, scanning, listing and inspecting keys. `write` allows changing and
     /// deleting them; a write that is conditional or returns the value also needs `read`. `manage`
     /// allows creating, changing, emptying and dropping the bucket. `monitor` allows `status` and
-    /// the like, and needs no bucket. No right includes another. Admins may do everything.
+    /// the like, and `backup` allows `backup create`; these two need no bucket. No right includes
+    /// another. Admins may do everything. A client sees only the buckets on which it has a right.
     Grant(GrantArgs),
     /// Take rights away from a client.
     ///
     /// A pattern also revokes all narrower grants. The command is refused if a wider pattern would
     /// still give one of the rights. It wins over a grant that is made at the same time on the
-    /// other side of a network partition.
+    /// other side of a network partition, and cancels that whole grant: repeat the grant afterwards
+    /// if you still want it. A node that was away or restored never brings a revoked right back.
     ///
     /// While the rules are not enforced, the change is stored but has no effect, and the exit code
     /// is 1.
@@ -65,6 +67,12 @@ pub enum AccessCommand {
     ///
     /// This replaces the client's quota, and works whether the rules are enforced or not. Admins
     /// have no quota.
+    ///
+    /// All connections with the client's name share the quota, and may use a second of it at once.
+    /// Each record of an import counts as a request, and so does each key of a read of many keys,
+    /// an export, a listing of documents or Redis's `SCAN`. Renewing or releasing a lease does not
+    /// count. A write that has a condition or returns its value stays at one node, so only that
+    /// node's quota serves it.
     #[command(group = ArgGroup::new("quota").required(true).multiple(true))]
     Limit {
         /// The name in the client's certificate, or '*' for each client without a quota of its own.

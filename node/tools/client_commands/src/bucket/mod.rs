@@ -94,11 +94,18 @@ pub enum BucketCommand {
     ///
     /// The bucket keeps its defaults and the definitions of its indexes. Disk space is freed in the
     /// background. Earlier contexts and cursors are refused afterwards.
+    ///
+    /// This needs a majority of the owners of every partition, which is both owners with --n 2.
+    /// Operation ids from before the command count as new, so a retry can write its key again.
+    /// After --end-leases, wait for one time to live before you use those leases again.
     Empty(Deletion),
     /// Delete a bucket with all its keys. This cannot be undone; the name can be used again.
     ///
     /// Access rules belong to the name, so they stay. The cluster remembers the name of every
     /// dropped bucket, up to a limit, so tests should reuse their bucket names.
+    ///
+    /// This needs the same owners as `bucket empty`. A strong bucket that is created again under
+    /// the same name keeps its number of replicas.
     Drop(Deletion),
 }
 

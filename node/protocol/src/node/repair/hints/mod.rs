@@ -20,6 +20,11 @@
 //!
 //! Invariants: an event is dropped only when the durable clock of every owner holds it; its dot
 //! never changes; the actor of a hint store is new whenever the store starts.
+//!
+//! If no owner is reachable, the stand-in lacks the archive that a context may name. A put then
+//! replaces at least the first four values that were read, which the token names one by one. Other
+//! writes with a context may be refused, and so may the delete of a collection or a counter. No
+//! command reads or drops hints.
 
 mod delivery;
 mod keep;

@@ -20,6 +20,9 @@
 //! their disks or were removed, all that are left decide together. An initial member that has been
 //! away since the cluster formed counts with any disk, because nothing tells its first from a later
 //! one.
+//!
+//! So two conflicting changes can be decided in a new cluster, if one node has been cut off from
+//! the start and another loses its disk.
 
 mod decisions;
 mod tally;

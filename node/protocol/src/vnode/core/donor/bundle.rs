@@ -22,6 +22,17 @@
 //!
 //! An owner that has missed many large operations on a key may still need more than a message
 //! holds. Some spans are then split, and later pulls bring the remainder.
+//!
+//! # Limits
+//!
+//! - While the receiver fetches more than about 3 MiB of overlapping spans, a read that only the
+//!   receiver answers may show a part of an atomic write.
+//! - A receiver may lack more than `MAX_HISTORY` events of a counter, or `MAX_INDEXED_FOR_SHARES`
+//!   of its vnode. If the sender has not seen the receiver's attempt of a retried increment, the
+//!   increment counts twice there until the receiver has caught up.
+//! - An owner that was cut off may have taken more than `MAX_CUT_INCREMENTS` increments of a
+//!   counter alone, or may just have restarted. If it then loses its disk before the full sync has
+//!   ended, a retried increment can stay counted twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 

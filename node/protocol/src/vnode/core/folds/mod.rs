@@ -25,6 +25,17 @@
 //!
 //! A share is not folded while a record lists a duplicate of any event of its actor. The share's
 //! reset would be mistaken for a delete, which cancels the other application too.
+//!
+//! # Limits
+//!
+//! - Nothing is folded while a node of the ring is down, the ring is changing, or a stand-in keeps
+//!   hints for the partition.
+//! - The shares of a node that has left the ring are never folded, because that node could still
+//!   deliver an increment.
+//! - A fold changes no value. But watchers may get an event, and a condition, or a removal with an
+//!   older context, may fail with `NotCurrent`.
+//! - If a restored copy of a data directory has increments that the cluster had lost, their share
+//!   may count twice. Such a node should start with an empty disk instead.
 
 mod steps;
 

@@ -22,6 +22,8 @@
 //! records its opening time if an owner is silent or has a full disk. The barrier skips that owner
 //! if no node has had contact with the owner since, or if the owner confirms after a barrier that
 //! its disk has stayed full.
+//!
+//! Until its rows are removed, a large expired key slows down the writes that reuse its name.
 
 mod sweep;
 

@@ -13,6 +13,10 @@
 //! Changing the time to live writes only the rows of the open lifetimes, and so cannot bring back a
 //! deleted version. Only the sweep (`vnode/lifetimes`) removes expired versions and lifetimes: a
 //! key that looks expired here may have been extended across a network partition.
+//!
+//! If both sides of a network partition create a key, it later shows the writes of both, and each
+//! side's writes keep their own end until the time to live is changed. A key that loses its last
+//! element or value no longer exists, and forgets its time to live.
 
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -10,6 +10,10 @@
 //!
 //! A record expires only after every owner has all applications. So the context of a later read
 //! covers them all, and is never refused.
+//!
+//! The check reads at most `rows_per_operation` rows of a collection, and a stand-in that
+//! coordinates a sloppy write checks nothing. In these two cases an old context can spare a
+//! duplicate.
 
 use super::Planner;
 use crate::base::command::{Command, PENDING, Rejected, Target};

@@ -7,6 +7,9 @@
 //!
 //! So a backup of a node's disk must be restored before the node runs on another disk, not
 //! afterwards. The backup may hold an add that all owners consider lost, and whose retry counts.
+//!
+//! If a node leaves the cluster before it has taken back a duplicate spend, the value stays exact,
+//! but that amount can never be spent. Only moving the value to a new key frees it.
 
 use crate::base::event::Application;
 use crate::base::keys::{KeyPrefix, RowKey};
