@@ -1,4 +1,9 @@
 //! Identifies a node's *forming*: one creation of a cluster, which the manual calls an instance.
+//!
+//! All clusters of one authority share the cluster id, so the forming keeps them apart. A node
+//! treats nodes of another forming as down: it exchanges nothing with them, and deletes nothing. A
+//! new client uses the forming of most of its seeds, and refuses to connect if there is none. A
+//! running client switches only if its own cluster is gone.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,16 @@
 //! The audit log: every administrative action and every refusal, with who, from where, what and the
 //! result. No key and no value appears in it.
+//!
+//! | field | content |
+//! |---|---|
+//! | `timestamp` | when the request ended |
+//! | `who`, `key` | the certificate's role and name, and the id of its key once connected |
+//! | `from` | the client's address |
+//! | `action`, `details` | such as `change_access` and `grant shop read carts`, or a bucket |
+//! | `result`, `reason` | `ok`, `denied`, `over_quota` or another failure, and its reason |
+//! | `left_out` | how many refusals of this client were not logged since its last line |
+//!
+//! After a burst of 100 refusals of one client, one refusal per second is logged.
 
 use std::fmt::Display;
 use std::net::SocketAddr;

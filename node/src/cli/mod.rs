@@ -66,6 +66,13 @@ enum Command {
     /// The log goes to stderr. `STARLING_LOG=starling_node=debug` overrides its level. systemd is
     /// notified when the node is listening, while it is responsive, and when it stops
     /// (`Type=notify`, `WatchdogSec=`).
+    ///
+    /// With `cluster.expect`, empty nodes form a cluster once every seed has answered for eight
+    /// seconds that it is empty and has found the same nodes.
+    ///
+    /// After a start, /readyz returns 200 once all running nodes have connected to this node, and
+    /// it has fetched the writes that it missed. A script can then stop the next node. The failure
+    /// of another node does not make a ready node unready.
     Server(server::ServerOptions),
     /// Serve an HTTP API and a dashboard.
     ///
@@ -85,11 +92,24 @@ enum Command {
     /// Run it on one of these nodes; the node's certificate authorises the command. With
     /// `cluster.expect` in their configuration, nodes do this by themselves. The cluster enforces
     /// access rules unless you pass --open.
+    ///
+    /// Leave `cluster.expect` at 0, start the nodes, and name each with --member. Their private
+    /// keys are not needed. Running the command again changes nothing, as long as one of the named
+    /// nodes answers that it already belongs to the cluster.
     Init(init::InitOptions),
     /// Check a node's configuration, or print an example.
     #[command(subcommand)]
     Config(config::ConfigCommand),
     /// Create, show and revoke certificates.
+    ///
+    /// Your own authority can issue the certificates instead. Each needs client authentication, and
+    /// a URI among its subject alternative names: `starling://CLUSTER/node/NODE`,
+    /// `starling://CLUSTER/client/NAME` or `starling://CLUSTER/admin/NAME`. CLUSTER is 32
+    /// lower-case hexadecimal digits, and NODE is 16. A node's certificate also needs server
+    /// authentication, and the DNS name `node.starling`.
+    ///
+    /// Connections are closed when their certificate or an intermediate one expires. An expired
+    /// authority stays trusted.
     #[command(subcommand)]
     Cert(cert::CertCommand),
     /// Open a shell with the commands for data and for operators.
@@ -100,17 +120,41 @@ enum Command {
     /// Show the state of the cluster.
     ///
     /// Exit code 0: healthy, 2: degraded, 3: unavailable.
+    ///
+    /// The table shows the view of the node in its first row. `PHI` is how overdue a node's
+    /// heartbeat is: below 1 is normal, and at 8 the node is suspected. `ROWS` can be half a minute
+    /// old, and above 32 MiB it is an estimate that includes overwritten and deleted rows. `LACKS`
+    /// counts the writes that a node still has to fetch, and is rarely 0 under load. `HINTS` counts
+    /// the writes that it keeps for unreachable owners.
+    ///
+    /// The line `partitions` shows how many have all their owners, miss an owner, have no quorum,
+    /// or have no available owner. Each partition counts by its worst-affected bucket.
+    ///
+    /// In a healthy cluster, a node may still lack the last ten seconds of writes. Reads with the
+    /// default quorums see those writes anyway.
+    ///
+    /// A region's `BEHIND` is measured only by nodes in other regions, and never exceeds their
+    /// uptime.
     Status(status::StatusOptions),
     /// Show the load by node, bucket and client, and the hottest keys.
     ///
     /// The figures are estimates for the last 10 seconds. It needs the right `monitor`, and shows
     /// the names of keys only in buckets that it may read. On a terminal it refreshes until Ctrl-C.
     /// Exit code 2 if a node has not answered.
+    ///
+    /// Each shard takes about 200 samples per second, so small shares are imprecise. Requests count
+    /// at their coordinator, even if they are refused. Batches and scans count under their
+    /// partition key, and all callers of a gateway appear as one client.
     Top(top::TopOptions),
     /// Check this machine and the cluster, and print how to fix each problem.
     ///
     /// The machine is checked if it has the configuration of a node. Without --seed, that node is
     /// asked about the cluster, with its own certificate. Exit code 2 if anything was found.
+    ///
+    /// On the machine, it checks UDP buffers, the limit on open files, the configuration,
+    /// certificates, disk space, and who can read the data directory. In the cluster, it checks
+    /// health, connectivity, clocks, certificates, disk space, zones, differing versions and
+    /// settings, and whether access rules are enforced.
     Doctor(doctor::DoctorOptions),
     /// Show how the cluster sees a node, or drain a node.
     #[command(subcommand)]
@@ -173,6 +217,10 @@ enum Command {
     ///
     /// For a strong key, each owner shows every value that was proposed to it, including values
     /// that were not chosen.
+    ///
+    /// The last line is the verdict. An owner that lacks a version usually fetches it within two
+    /// seconds; otherwise check its log and its network. If one dot stands for different versions,
+    /// that is a bug: report it with the logs and the output of --json.
     Inspect {
         #[command(flatten)]
         target: KeyArgs,

@@ -38,7 +38,7 @@ pub fn page() -> anyhow::Result<String> {
             writeln!(page, "| {what} | {limit} | {above} |")?;
         }
     }
-    Ok(page + UNLIMITED)
+    Ok(page + RECORDS + BACKGROUND + UNLIMITED)
 }
 
 fn requests() -> Vec<Row> {
@@ -77,7 +77,11 @@ fn requests() -> Vec<Row> {
             bytes(wire::MAX_CONTEXT),
             "A read returns a context of only the versions that it shows",
         ),
-        ("session", bytes(MAX_SESSION_BYTES), "Start a new session"),
+        (
+            "session",
+            bytes(MAX_SESSION_BYTES),
+            "Start a new session. One that touches most of 4,096 partitions is too large",
+        ),
         ("request", bytes(wire::MAX_MESSAGE), ""),
         (
             "response",
@@ -153,7 +157,7 @@ fn keys() -> Vec<Row> {
             "It may count again: read the key first. `limits.retry_window`",
         ),
         (
-            "writes to one partition that [keep a record](clusters.md#which-writes-keep-a-record), \
+            "writes to one partition that [keep a record](#which-writes-keep-a-record), \
              for over half an hour",
             format!("{} per second", count(sustained / 100 * 100)),
             "`Overloaded`. Put several changes into one write",
@@ -405,6 +409,38 @@ const INTRODUCTION: &str = "\
 
 A request above a limit is refused as a whole. The error is `TooLarge`, unless the table says \
 otherwise, and nothing was written. Where a limit is configurable, the table names its setting.
+";
+
+const RECORDS: &str = "
+## Which writes keep a record
+
+Owners recognise a retry by a record of its write. A record takes about 150 bytes for 30 to 40 \
+minutes, and longer [while an owner is down](../guarantees.md#an-owner-that-stays-down). Most \
+records are freed within seconds, when the client reports that it will not retry. These writes \
+keep theirs:
+
+- retried, hedged and cancelled writes, and writes whose outcome is unknown;
+- writes with an idempotency key or an operation id from your program, which includes `update`, \
+imports and restores;
+- writes of strong keys, and releases of leases;
+- a write that its client does not follow with another write to that bucket within a few seconds;
+- writes that an owner fetches after it was down.
+";
+
+const BACKGROUND: &str = "
+## Background work
+
+Nodes clean up in the background, and keep up as long as work arrives below these rates. The \
+rates are calculated, not measured. `starling_pass_age_seconds` shows when each pass was last \
+complete.
+
+| job | rate |
+|---|---|
+| free whole keys, from about a minute after they expire | 400 a second per partition |
+| find expired values and elements, and counters to fold | 8,000 rows or 16 MiB a second per \
+shard, and more while it finds some |
+| fold counters | some hundred a second |
+| expire the records of writes | 1,800 a second per partition |
 ";
 
 const UNLIMITED: &str = "

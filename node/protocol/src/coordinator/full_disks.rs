@@ -6,6 +6,12 @@
 //! A vnode on a full disk may lack the space to finish catching up. A request then does that for
 //! its own keys: the replies of all owners together hold everything that the vnode would have
 //! pulled, so its reply counts once all owners have answered.
+//!
+//! A full owner finds the writes that it lacks in the event logs of the others. Once those are
+//! truncated, or reads have used up their share of its reserve, monotonic reads, strong keys and
+//! deletes of counters can be refused until space is added. A full owner that fetches a key while
+//! it lacks more than 4,096 writes of the partition stops voting on strong keys until it has them
+//! all.
 
 use std::collections::BTreeMap;
 

@@ -27,6 +27,9 @@ pub enum NodeCommand {
     ///
     /// Also shows how regularly they receive its heartbeats, and where its memory goes. Exit code 0
     /// if all nodes that answer consider it up, otherwise 2.
+    ///
+    /// If the `MEAN` time between heartbeats is far above 500 ms, or its deviation, `SIGMA`, is
+    /// above 200 ms, the node's CPU or network is overloaded.
     Info {
         /// The node's name, or the first digits of its id.
         node: String,

@@ -3,6 +3,10 @@
 //! A second cluster would take writes that the first one never sees. So every seed has to answer
 //! that it is empty, and that it has found exactly the same nodes. Of those, only the one with the
 //! lowest id sends the plan.
+//!
+//! One risk remains after a cluster has grown: if all original nodes lose their disks while the
+//! newer nodes are unreachable, they form a second cluster. The manual therefore has operators set
+//! `cluster.expect` to 0 when they add a node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,5 +1,15 @@
 //! Records where the time of requests goes, for the log of slow requests, for traces, and for
 //! clients that ask.
+//!
+//! | span | recorded by | covers |
+//! |---|---|---|
+//! | `coordinate read`, `coordinate write` | the coordinator | the request, until its answer |
+//! | `queue`, `store`, `call NODE` | the coordinator | each wait, as in `--explain` |
+//! | `replica read`, `replica write`, `replica vote` | each other owner | its queue and its store |
+//! | `repair NODE`, `replica repair` | the coordinator, that node | the start of a read repair |
+//!
+//! Spans name the bucket, but never a key or a value. Watches, background replication and the
+//! messages by which owners agree on a strong key are not traced.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -23,6 +23,12 @@ use views::text::{format_age, group_digits};
 #[derive(Debug, Clone, Copy, Subcommand)]
 pub enum RepairCommand {
     /// Show the damage that each node has found, and when it last agreed with the other owners.
+    ///
+    /// `UNAGREED` is the longest time since a scrub found one of the node's vnodes equal to all
+    /// other replicas. It grows during each pass, and is no fault. `RESTORED` counts rows that one
+    /// disk had lost, and that were repaired. `GIVEN UP` counts ranges that kept changing, or for
+    /// which an owner did not answer; the next pass tries again. `ALARMS` means that the owners
+    /// differ and cannot tell which is right: check the disks of all owners.
     Status {
         /// Show each vnode of each node, damaged ones first, then those that were verified longest
         /// ago.

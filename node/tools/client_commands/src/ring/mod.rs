@@ -49,6 +49,9 @@ pub enum RingCommand {
         now: ApplyOption,
     },
     /// Move all data away from nodes that you want to shut down. Staged until `apply`.
+    ///
+    /// The change waits for a node that is down. Before you stop a node, wait for `ring transfers`,
+    /// and until its `HINTS` in `status` are 0. The node can join again later.
     Leave {
         /// The nodes. They must keep running until everything has moved.
         #[arg(required = true, value_name = "NODE")]
@@ -57,6 +60,9 @@ pub enum RingCommand {
         now: ApplyOption,
     },
     /// Replace a node with a new one. Staged until `apply`.
+    ///
+    /// The new node takes over the weight and the zone of the old node, which shows as unreachable
+    /// until the transfer ends.
     Replace {
         /// The old node. If it still answers, it hands over its data first. It can never rejoin.
         lost: String,
@@ -66,6 +72,13 @@ pub enum RingCommand {
         now: ApplyOption,
     },
     /// Remove nodes permanently; the others take over their copies. Staged until `apply`.
+    ///
+    /// A node that is down loses its hints, and any writes that no other owner has. So does a node
+    /// that goes down for more than ten seconds during its removal. Until a node is removed, `ring
+    /// join` cancels the removal.
+    ///
+    /// Stop a node that was removed while it was cut off. It does not know about its removal, and
+    /// answers reads with r = 1 from its old data.
     Remove {
         /// The nodes to remove. A node that still answers hands over its data first. Removed nodes
         /// can never rejoin.
@@ -95,6 +108,12 @@ pub enum RingCommand {
     /// Show what is staged, what it moves, and what to do next.
     Plan,
     /// Apply the staged changes. A plan that can lose data is refused.
+    ///
+    /// Without --accept-data-loss, a plan may not remove an unreachable node while most owners of
+    /// some key are unreachable, removed, damaged or catching up. Without --accept-fewer-copies, it
+    /// may not leave too few nodes for a bucket's default quorum, lower its default w, or add a
+    /// region with fewer than n nodes. It may never add a node whose disk refuses writes, or move
+    /// data while all owners of a key could be drained nodes. A refusal changes nothing.
     Apply {
         #[command(flatten)]
         accept: AcceptOptions,
@@ -127,6 +146,10 @@ pub enum RingCommand {
         accept_data_loss: bool,
     },
     /// Pause a change. Data stops moving within seconds.
+    ///
+    /// New writes still reach the new owners. In partitions that are partly moved, additions to
+    /// bounded counters cannot be spent until the change goes on. A node that refills its own disk
+    /// is not paused.
     Pause,
     /// Resume a paused change.
     Resume,
@@ -134,6 +157,8 @@ pub enum RingCommand {
     ///
     /// Without a limit, a node receives as fast as it can, and gives way to busy clients. With a
     /// limit, it receives at up to that rate, regardless of client load.
+    ///
+    /// The lowest limit is 100kB. A node that refills its own disk is not limited.
     Limit {
         /// Bytes per second, such as `20MB`, or `none`.
         rate: String,

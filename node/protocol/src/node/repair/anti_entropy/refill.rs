@@ -1,4 +1,8 @@
 //! Measures the progress of the vnodes that copy their data from other owners.
+//!
+//! A refill first fetches the missed writes, and has no estimate until then. The rate and the
+//! estimate are averages over 15 seconds. Records follow the rows of a vnode, and do not count as
+//! rows.
 
 use std::collections::VecDeque;
 use std::time::Duration;
