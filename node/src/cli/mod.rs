@@ -78,11 +78,34 @@ enum Command {
     ///
     /// It is a client of the cluster. Its callers have the rights of its certificate, unless the
     /// token file names users. The API is described at /v1/openapi.json.
+    ///
+    /// /livez, /readyz and /metrics need no token. /readyz fails while no node can be reached, and
+    /// /readyz?quorum also while most keys lack a quorum. On SIGTERM, watches and waits for leases
+    /// end, and other requests get up to 45 seconds to finish.
     Gateway(gateway::GatewayOptions),
     /// Serve Redis's protocol, for sessions, rate limits, caches and locks.
     ///
     /// It is a client of the cluster. Its callers have the rights of its certificate, unless the
     /// token file names users. There are no queues or pub/sub.
+    ///
+    /// A key or a member may have 4 KiB, a field name 255 bytes, and a value or a list item 1 MiB.
+    /// Keys and field names cannot be empty. A hash, set, sorted set or list holds 10,000 entries
+    /// and about 3 MiB, and the log warns at four fifths of that. A strong key holds just under 1
+    /// MiB, for up to 366 days.
+    ///
+    /// A command or MULTI may have 16 MiB, and change 20,000 entries of a key. A reply may have 64
+    /// MiB. A front takes 10,000 connections. It closes one that needs more than 30 seconds to
+    /// authenticate, to send a command, or to read its replies.
+    ///
+    /// Only the first word of an error matches Redis. A MULTI cannot contain SELECT, RENAME, SCAN,
+    /// KEYS, DBSIZE, FLUSHDB, SCRIPT, AUTH or HELLO. After WATCH, it can use only the watched key.
+    /// MSETNX takes one key, and ZADD has no INCR. DBSIZE lists all keys. FLUSHDB also releases the
+    /// database's locks, and fails while a region is unreachable.
+    ///
+    /// Scripts are Lua 5.1, and can use only their first key. They have the libraries string,
+    /// table, math, bit and cjson, but not cmsgpack, struct or os. A script may have 64 KiB of
+    /// source. It is stopped after 5 million steps, 1 second or 16 MiB of memory, and then writes
+    /// nothing.
     Redis(redis::RedisOptions),
     /// Check a running Redis, and move its data to Starling or back.
     #[command(subcommand)]
@@ -251,6 +274,11 @@ enum Command {
     /// Only an export can be imported into lists. A map stores other records as documents, whose
     /// counters take the file's numbers. A strong key with another value keeps it, and its record
     /// fails, unless --replace is given.
+    ///
+    /// Registers, flags and values with `--siblings latest` take the imported contents. Other kinds
+    /// add them to their contents. Documents merge by field, and a record that would change the
+    /// kind of a field is refused. That check needs the right `read`: without it, the document gets
+    /// a second field of the same name.
     Import(import::ImportOptions),
     /// Export a bucket to a file that `import` can read.
     ///
@@ -263,6 +291,12 @@ enum Command {
     ///
     /// In CSV and TSV, text that a spreadsheet would run as a formula gets an apostrophe, which
     /// `import` removes. --raw-cells leaves it out.
+    ///
+    /// A document that cannot be a plain record is left out of --records and named, and the command
+    /// fails at its end. That applies to siblings, two fields of one name, and more than 4 MiB. A
+    /// table of records reads the bucket twice, and may have 16,384 columns.
+    ///
+    /// A bucket with an unfinished restore is refused.
     Export(export::ExportOptions),
     /// Take, list, verify and prune backups.
     #[command(subcommand)]
@@ -274,6 +308,24 @@ enum Command {
     /// is not atomic, and concurrent writes survive it. Exit code 1 if a key could not be restored.
     ///
     /// A restore of all buckets also revokes the private keys that the backups list as revoked.
+    ///
+    /// A restore needs the rights `read`, `write` and `manage` on its buckets, and revoking needs
+    /// an admin. If a private key cannot be revoked, the restore writes the data and exits with
+    /// code 1. It does the same if a program has written a key first, except with --missing, --undo
+    /// or --since.
+    ///
+    /// Counters get their exact values, and values all their siblings. List items keep their order,
+    /// but get new positions. A `grow-set` cannot lose elements, and a `remove-set` forgets its
+    /// earlier removals. Data keeps its expiry time, and is skipped if that has passed. Leases are
+    /// not restored.
+    ///
+    /// The defaults of a bucket are restored too, and its missing indexes are declared, except with
+    /// --only-key. An index is never dropped. It is left out with a note if its name is taken, or
+    /// if a limit on indexes is reached.
+    ///
+    /// To continue an interrupted restore, repeat its command within 30 days, while all owners
+    /// answer. While it is unfinished, other restores of its buckets are refused, except with
+    /// --replace or --only-key. After 30 days, finish it with --missing or --replace.
     Restore(backup::restore::Options),
     /// Benchmark a cluster: throughput, latency, and CPU time per operation.
     ///

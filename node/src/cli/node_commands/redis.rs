@@ -25,6 +25,14 @@ pub(crate) struct RedisOptions {
     exposure: ExposureOptions,
     /// Keep the keys with this prefix linearizable, as locks need it; repeat it for several. All
     /// fronts of one --name need the same prefixes.
+    ///
+    /// To change them, stop all fronts, run `starling delete NAME-settings strong-prefixes`, and
+    /// start a front with the new options. That front refuses to start if an existing key would
+    /// become strong or stop being strong, because it would not find that key.
+    ///
+    /// Delete such keys first, or let them expire. To keep them, run `export --redis` before the
+    /// change and `import --redis` after it, for each database, and start with
+    /// --accept-hidden-keys.
     #[arg(long = "strong", value_name = "PREFIX", value_parser = parse_prefix)]
     strong_prefixes: Vec<String>,
     /// The same for the keys that match this pattern, as KEYS takes it: '*_LOCK'.
@@ -35,11 +43,14 @@ pub(crate) struct RedisOptions {
     #[arg(long)]
     accept_hidden_keys: bool,
     /// Run a MULTI that writes several keys, for libraries that use it as a pipeline. It is atomic
-    /// only for each key: others can see it half done, and a failure can leave it so.
+    /// only for each key: others can see it half done, and a failure can leave it so. It is still
+    /// refused if it has a condition such as NX.
     #[arg(long)]
     allow_partial_multi: bool,
     /// Make all fronts of this --name refuse locks that are not strong, and a MULTI that writes
     /// several keys. This is the default, unless the name was first used with 0.6.0 or earlier.
+    ///
+    /// To go back, remove the option and run `starling put NAME-settings upgraded ''`.
     #[arg(long)]
     strict: bool,
     /// Refuse Lua scripts. Some rate limiters then let everything pass, without an error.
@@ -49,6 +60,9 @@ pub(crate) struct RedisOptions {
     #[arg(long, default_value = "redis", value_parser = NonEmptyStringValueParser::new())]
     name: String,
     /// Serve /livez, /readyz and /metrics on this address, without a token.
+    ///
+    /// /readyz fails while no node can be reached. /readyz?quorum also fails while most keys of the
+    /// databases lack a quorum, and INFO then shows `aof_last_write_status:err`.
     #[arg(long, value_name = "IP:PORT")]
     http: Option<SocketAddr>,
     /// Listen on any address without TLS, although the token and all data can then be overheard.

@@ -38,7 +38,7 @@ pub(crate) struct FindOptions {
     pub(crate) value: Option<String>,
     /// The beginning of the value, for an index of text.
     pub(crate) prefix: Option<String>,
-    /// The first value to include.
+    /// The first value to include. Write the `+` of an offset as `%2B`.
     pub(crate) from: Option<String>,
     /// The first value to exclude.
     pub(crate) to: Option<String>,
@@ -101,6 +101,13 @@ type Hit = Result<Found<starling::State>, Problem>;
 ///
 /// Give `value`, or `prefix`, or one or both of `from` and `to`. Without a condition, every indexed
 /// value matches.
+///
+/// A page ends after `limit` documents, after 4 MiB, or after 10 seconds. A document above 4 MiB is
+/// listed in `unreadable`, without a check that it still matches. Read it with the route `entries`.
+///
+/// 400 with the code `unknown_index` if no index has this name. 503 if too few owners answer, or
+/// with the code `index_building` if too few have built the index. 504 if the find makes no
+/// progress for 10 seconds.
 #[utoipa::path(
     get,
     path = "/v1/buckets/{bucket}/find",

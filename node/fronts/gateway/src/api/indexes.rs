@@ -112,6 +112,8 @@ pub(super) async fn list_indexes(
 ///
 /// A new index is refused with the code `misfit_values` if it would skip values among up to 10,000
 /// documents that are read first. The nodes index the existing documents in the background.
+///
+/// A user needs the right `write`, and the gateway's certificate needs `manage`.
 #[utoipa::path(
     put,
     path = "/v1/buckets/{bucket}/indexes/{field}",

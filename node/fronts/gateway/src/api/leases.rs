@@ -49,7 +49,8 @@ pub(super) struct Lease {
     handle: String,
     /// A number of 64 bits that is greater than that of every earlier holder.
     fencing_token: String,
-    /// For how long it is held, counted from when the caller **sent** this request.
+    /// For how long it is held, counted from when the caller **sent** this request. It includes the
+    /// wait, so it can exceed `ttl`.
     valid_for_ms: u64,
 }
 
@@ -109,7 +110,8 @@ pub(super) async fn get_holder(
 
 /// Acquires a lease of a strong bucket.
 ///
-/// 409 if another caller still holds it after `wait`.
+/// 409 if another caller still holds it after `wait`. The caller keeps its place in the queue only
+/// during this request. If the response is lost, the lease stays taken for its `ttl`.
 #[utoipa::path(
     post,
     path = "/v1/buckets/{bucket}/leases/{key}",
@@ -206,6 +208,8 @@ pub(super) async fn renew_lease(
 }
 
 /// Gives a lease to the next waiter.
+///
+/// The request is safe to repeat.
 #[utoipa::path(
     post,
     path = "/v1/buckets/{bucket}/leases/{key}/release",

@@ -49,7 +49,7 @@ use views::bucket::BucketKind;
 /// Keys of every kind, their changes, buckets and the status of a Starling cluster.
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "Starling", description = "The keys and the status of a cluster."),
+    info(title = "Starling", description = DESCRIPTION),
     security(("token" = [])),
     components(schemas(
         Problem, Encoding, Field, Scope, writing::Durability,
@@ -197,3 +197,45 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Pro
 
 const CONTEXT: &str = "starling-context";
 const TTL: &str = "starling-ttl-ms";
+
+/// The rules that several routes share.
+const DESCRIPTION: &str = "\
+The keys and the status of a cluster. A parameter that a route does not list is refused.
+
+In JSON, bytes are a string if they are valid UTF-8, and otherwise an object with the member \
+`hex`. Responses have 64-bit numbers as strings. Requests may use strings or numbers.
+
+Strong keys do not support contexts, `r`, `w`, `scan` or `batch`.
+
+## Headers
+
+- `Starling-Context` is the context of a read. Send it with a write to replace what you read.
+- `Starling-Session`: send `new` to start a session, and then the value from each response, to any \
+gateway. The header has room for 10 to 45 partitions, so use a session for each unit of work \
+rather than for each user.
+- `If-Match` and `If-None-Match` take the `ETag` of a read. With `If-Match`, a write fails with \
+412 if the key was written, was deleted or has expired since. Together with `Idempotency-Key`, \
+`If-Match` takes exactly one `ETag`.
+- `Idempotency-Key` makes the retries of a change to one key count once, within the nodes' retry \
+window of 15 minutes by default. A different change under the same name gets 422.
+- `Starling-TTL-Ms`, in the response to a read, is the key's remaining time to live.
+- `traceparent` adds the spans of the nodes to your trace.
+- `Retry-After` comes with the statuses 429, 503 and 504.
+
+`Starling-Context` and `Starling-Session` may have 3,300 characters together. The gateway \
+replaces a longer header with `too-long`, and refuses that value in a request. In that case, take \
+`context` from the JSON response, and send it beside `changes` in a `POST`.
+
+## Limits
+
+| what | limit | above it |
+|---|--:|---|
+| connections | 512 | 503 |
+| watches among those connections | 256 | 429 |
+| requests that wait for a lease | 128 | 429 |
+| request body | 4 MiB | refused |
+| response to a read of many keys | 16 MiB | 413 |
+| time to send the headers or the body, to stay idle, or to read a response | 30 s | closed |
+
+A compressed request body is refused with 415. The gateway takes the requests of a connection one \
+at a time, so a client that pipelines them must read while it sends.";

@@ -166,6 +166,8 @@ pub(super) async fn scan(
 }
 
 /// Reads a set, a list or a map by pages.
+///
+/// For a list, `from` and `to` are positions.
 #[utoipa::path(
     get,
     path = "/v1/buckets/{bucket}/keys/{key}/entries",

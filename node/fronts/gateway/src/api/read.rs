@@ -241,7 +241,9 @@ pub(super) async fn get_raw(
 
 /// Reads a document as a plain record.
 ///
-/// Registers are strings, unless `json_fields` names them. 404 if the document does not exist.
+/// Registers are strings, unless `json_fields` names them. 404 if the document does not exist. 409
+/// if it is no plain record, for instance because a field has siblings. Counters are JSON numbers
+/// here, which JavaScript rounds above 2^53.
 #[utoipa::path(
     get,
     path = "/v1/buckets/{bucket}/keys/{key}/record",

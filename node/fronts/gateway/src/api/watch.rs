@@ -36,7 +36,7 @@ use views::bytes::{JsonBytes, hex};
 pub(super) struct WatchOptions {
     /// Only the keys with this partition key.
     key: Option<String>,
-    /// Only the one with this sort key.
+    /// Only the one with this sort key. Send `sort=` for the empty sort key.
     sort: Option<String>,
     /// The first sort key to include.
     from: Option<String>,
@@ -45,7 +45,7 @@ pub(super) struct WatchOptions {
     encoding: Option<Encoding>,
     /// `BUCKET/NAME` of the checkpoint to continue from. Not with `key`.
     checkpoint: Option<String>,
-    /// Skip the first snapshot.
+    /// Skip the first snapshot. A watch that reconnects may still get `reset` and a snapshot.
     from_now: Option<bool>,
     /// How many owners must hold a change before it is sent.
     #[param(minimum = 1, maximum = 7)]
@@ -112,6 +112,14 @@ pub(super) struct WatchPosition {
 /// The events are `changed`, `removed`, `part_changed`, `part_removed`, `cleared`, `unreadable` and
 /// `reset`, whose data is a `WatchEvent`. `position` follows each batch, with a `WatchPosition`.
 /// `problem` ends the stream.
+///
+/// A watch with `key` resumes from `Last-Event-ID` within 10 minutes. A watch of the bucket resumes
+/// from its `checkpoint` within 24 hours, and without one it starts over after a reconnect. Events
+/// of strong keys have no `ETag`.
+///
+/// A watch also starts over if its checkpoint belongs to another bucket or cluster, as after a
+/// restore. First every partition gets a `reset` with a cursor that you must save. Then the
+/// snapshots follow, each with its usual `reset`.
 #[utoipa::path(
     get,
     path = "/v1/buckets/{bucket}/watch",
@@ -189,7 +197,8 @@ pub(super) async fn watch(
 /// Saves how far a consumer of a bucket has come.
 ///
 /// Send the cursor of a `position` after you have applied the events before it. You may skip some,
-/// but not one with `must_save`.
+/// but not one with `must_save`. Each cursor replaces the saved cursor of its partition, and the
+/// others stay.
 #[utoipa::path(
     post,
     path = "/v1/buckets/{bucket}/checkpoints/{name}",

@@ -1,4 +1,7 @@
 //! Exchanges the one-time link, or the token, for a session, and ends a session.
+//!
+//! A browser has one session for a cluster, so a sign-in replaces the previous session, and a
+//! failed sign-in ends it. Signing out only removes the cookie.
 
 use axum::Form;
 use axum::extract::State;

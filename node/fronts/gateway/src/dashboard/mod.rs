@@ -1,5 +1,6 @@
 //! The dashboard. Its pages are rendered here by `maud`, which escapes all text. One small script
-//! fetches the page again each second, and replaces the parts that are marked as live.
+//! fetches the page again each second, and replaces the parts that are marked as live. Updates
+//! pause, with a notice, if they would change the link that has the focus or is under the pointer.
 
 mod address;
 mod buckets;

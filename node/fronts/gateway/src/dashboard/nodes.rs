@@ -1,4 +1,8 @@
 //! A card for each node.
+//!
+//! The silence of a node that is down is a lower bound, because its observers forget the time when
+//! they restart. The lag of a node is unknown while that node does not answer, or no other node
+//! does.
 
 use axum::extract::State;
 use axum::response::Response;

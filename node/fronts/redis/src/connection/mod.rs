@@ -3,6 +3,9 @@
 //! Input is read only as fast as it is carried out, and no work begins while many replies wait for
 //! the client. But some clients send a whole pipeline before they read anything. So while a client
 //! takes no replies, its input is read ahead, as far as the budget of memory allows.
+//!
+//! A command that has begun is completed even if its client disconnects. After SIGTERM, the front
+//! answers the commands that it has begun, and discards the rest.
 
 mod database;
 mod info;

@@ -5,6 +5,8 @@
 //! | `NAME-0` to `NAME-15` | a database: maps that expire as a whole |
 //! | `NAME-0-strong` and so on | its strong keys |
 //! | `NAME-settings` | what [all fronts agree on](super::agreement) |
+//!
+//! A bucket that an operator drops is created again, without the operator's settings.
 
 use std::sync::Arc;
 

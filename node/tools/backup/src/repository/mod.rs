@@ -5,6 +5,16 @@
 //!   running/ID        the manifest of a run so far; prune keeps what it names
 //!   data/ID/RANDOM    a chunk that this run wrote; it never changes
 //! ```
+//!
+//! A manifest is a MessagePack map with the fields of [`Manifest`]. A chunk is about 2 MiB of
+//! MessagePack entries, sorted by position. Each entry is a [`starling::wire::BackupEntry`]:
+//!
+//! ```text
+//!   [position, bucket id, [partition key, sort key], change]
+//! ```
+//!
+//! The module `layers` says how entries override each other, and `seal` has the envelope of every
+//! object. Every later version restores format 1.
 
 mod aws_settings;
 mod directory;

@@ -3,6 +3,13 @@
 //! ```text
 //!   "STARLING" | u8 format = 1 | u8 is encrypted | salt, 32 B, if so | body | SHA-256, 32 B
 //! ```
+//!
+//! The body is the length of the contents (32 bits, little endian) and one LZ4 block. The hash
+//! covers the object's name and all bytes before the hash.
+//!
+//! An encrypted body is sealed with AES-256-GCM, with a nonce of zeros and the object's name as
+//! associated data. The object's key is derived with HKDF-SHA256 from the key file without
+//! surrounding white space, the salt, and the info string `starling backup`.
 
 use std::fmt;
 use std::fs::File;

@@ -2,7 +2,8 @@
 //! authority accepts the old certificates, and would otherwise let a leaked key in again.
 //!
 //! A revocation is permanent, so those of all backups in the repository count, also if an older
-//! backup is restored.
+//! backup is restored. The backups of another authority are ignored. A restore never revokes its
+//! own key, or one that a node uses.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

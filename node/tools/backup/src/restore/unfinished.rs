@@ -1,5 +1,8 @@
 //! Unfinished restores: how a restore marks its buckets, and what other restores, backups and
 //! `status` learn from the marks.
+//!
+//! `status` reads the marks only of the buckets that its client can see, so a client with only the
+//! right `monitor` learns of no restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

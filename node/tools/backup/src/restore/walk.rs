@@ -1,4 +1,7 @@
 //! Goes through the keys of a backup, several partitions at a time, and starts the work for each.
+//!
+//! A restore without a mode notes a checkpoint every few seconds, and a repeated run skips the keys
+//! before the checkpoint. So those keys stay deleted if a program has deleted them meanwhile.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -29,7 +29,8 @@ pub enum BackupCommand {
     /// It holds every write that a majority acknowledged before it began, and stores only what has
     /// changed since the last one. After an interruption, the same command continues. Exit code 2
     /// if parts of keys could not be read, or strong keys had no majority. A bucket whose restore
-    /// has not finished is saved too, and marked as incomplete.
+    /// has not finished is saved too, and marked as incomplete. With --json, `incomplete_buckets`
+    /// names such buckets, and `restored_backups` the backups that their restores read.
     Create(create::Options),
     /// Give up the unfinished restore of a bucket. The keys that it has written stay.
     ///
@@ -48,6 +49,10 @@ pub enum BackupCommand {
 #[derive(Debug, Clone, Subcommand)]
 pub enum RepositoryCommand {
     /// List the backups of a repository.
+    ///
+    /// The size is that of the objects which a backup needs, so it does not fall at once when you
+    /// delete keys. The objects of an emptied or dropped bucket are released by the next backup
+    /// that reads all keys.
     List {
         /// Where the backups are.
         #[command(flatten)]
@@ -76,6 +81,9 @@ pub enum RepositoryCommand {
     /// Incomplete backups displace no complete one, and a backup stays while a kept backup names it
     /// as being restored. The command first reads the newest backup and the newest complete one,
     /// and deletes nothing if either is damaged.
+    ///
+    /// The command can run during a backup. In S3 it needs permission to delete objects. `backup
+    /// create` works without that permission, and under Object Lock.
     #[command(group = ArgGroup::new("keep").required(true).multiple(true))]
     Prune {
         /// Where the backups are.

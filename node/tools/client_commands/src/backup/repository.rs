@@ -15,6 +15,14 @@ use views::clock::wall;
 #[derive(Debug, Clone, Args)]
 pub struct RepositoryOptions {
     /// A directory, or `s3://BUCKET/PREFIX`.
+    ///
+    /// For S3, the variables and `~/.aws` profiles of the AWS tools apply: keys, a session token or
+    /// a web identity, `AWS_REGION`, `AWS_PROFILE`, `AWS_ENDPOINT_URL` and `AWS_CA_BUNDLE`. For
+    /// storage that refuses checksums, set `AWS_REQUEST_CHECKSUM_CALCULATION=when_required`.
+    ///
+    /// Profiles with single sign-on, a credential process or a source profile are refused. For
+    /// FIPS, dual-stack and accelerated endpoints, set the endpoint's URL. Requests are retried for
+    /// 70 seconds, so a wrong endpoint takes that long to fail.
     // A text, because clap would repeat a refused value, with the password in it.
     #[arg(value_name = "REPOSITORY")]
     repository: String,

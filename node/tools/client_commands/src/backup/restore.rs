@@ -32,7 +32,8 @@ pub struct Options {
     #[arg(long, value_name = "NAME")]
     backup: Option<BackupId>,
     /// Restore the last backup that had ended at this time, such as 2026-12-27T06:45:00Z or
-    /// 2026-12-27T15:45+09:00. A date means the end of that day in this machine's zone.
+    /// 2026-12-27T15:45+09:00. A date means the end of that day in this machine's zone. A time
+    /// without a zone is refused, unless this machine uses UTC.
     #[arg(long, value_name = "TIME", value_parser = time::parse, conflicts_with = "backup")]
     at: Option<u64>,
     /// Restore only this bucket.
@@ -62,10 +63,22 @@ pub struct Options {
     undo: Option<BackupId>,
     /// Write what changed between this earlier backup and the restored backup. Keys that differ
     /// from the earlier backup stay as they are.
+    ///
+    /// A bucket that is missing, or was emptied and has no keys, gets all keys. A bucket that has
+    /// keys is refused unless a restore has filled it. A bucket that was dropped between the two
+    /// backups is reported, but not dropped.
     #[arg(long, value_name = "NAME", group = "mode")]
     since: Option<BackupId>,
     /// Write only this part, such as 3/16, while other machines write the other parts with the same
     /// options. Only for a plain restore, or with --missing.
+    ///
+    /// There may be up to 256 parts, in any order. Exit code 0 only means that this part has
+    /// finished. With --json, `complete` says whether the whole restore has, and `unfinished_parts`
+    /// and `incomplete_parts` list the parts that have yet to run or have left out keys.
+    ///
+    /// The cluster remembers finished parts for 30 days, and does not write them again. To restore
+    /// the same backup again within that time, empty the bucket first, or use another number of
+    /// parts.
     #[arg(long, value_name = "I/N", conflicts_with_all = ["replace", "undo", "since", "only_key"])]
     part: Option<Part>,
     /// Give up an earlier restore in parts, which keeps other restores out of its buckets. The keys

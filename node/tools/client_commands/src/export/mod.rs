@@ -71,7 +71,9 @@ pub struct ExportOptions {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=4096))]
     concurrency: Option<u16>,
     /// Give a table the column of escapes even if no cell would run as a formula. This saves the
-    /// search for such a cell, and suits a bucket that may get one during the export.
+    /// search for such a cell, and suits a bucket that may get one during the export. Without it, a
+    /// formula that is written after the search is left out and named, and the command fails at its
+    /// end.
     #[arg(long)]
     escape_formulas: bool,
     /// Write the cells of a table as they are, even if a spreadsheet would run them as formulas.

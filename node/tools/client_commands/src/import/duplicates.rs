@@ -2,7 +2,8 @@
 //!
 //! Hashes of 128 bits stand for the keys. When too many are in memory, they move to temporary
 //! files, which divide them by some of their bits. Equal keys meet in one file, and each file is
-//! then checked in the same way, by the next bits.
+//! then checked in the same way, by the next bits. Beyond two million keys, the check needs 24
+//! bytes for each record in `TMPDIR`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -137,10 +137,14 @@ pub struct ImportOptions {
     progress_file: Option<PathBuf>,
     /// Start a new import, even if an earlier one is interrupted or finished. All records are
     /// written again, so counters count them again.
+    ///
+    /// A finished import of counters, lists or values needs this option if the file was saved again
+    /// with the same contents, or if the bucket was emptied and has keys again. A file with another
+    /// name or other contents is always a new import.
     #[arg(long)]
     restart: bool,
     /// Resume an import even if some of its records may count twice, because the import is old or a
-    /// node is down.
+    /// node is down. Use it for a missing node only if that node is gone for good.
     #[arg(long)]
     force: bool,
     /// Import what `export --redis` wrote into a database of the Redis front. A key that has

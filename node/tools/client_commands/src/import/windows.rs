@@ -15,6 +15,11 @@
 //!
 //! The check before the first write takes a digest of each window. The import sends a window only
 //! if it still has that digest, and resumes only if all digests are the same.
+//!
+//! A load has up to 100 keys, and each keeps its own error, time to live and share of a quota. A
+//! record above 16 KiB is written alone. A whole file is written without loads if it repeats a key,
+//! with `--replace`, into a bucket that is sloppy, strong or has a key expiry, and before the
+//! cluster has finished its upgrade from 0.6.0.
 
 use std::collections::BTreeMap;
 

@@ -35,6 +35,10 @@ pub enum MoveCommand {
     /// Show which commands and keys of a running Redis would be refused, and the space it needs.
     ///
     /// It only reads, and needs no cluster. Exit code 2 if anything would be refused.
+    ///
+    /// The user of Redis needs +@read +info +select, and +client|tracking to follow changes.
+    /// Cluster mode, the port of a Sentinel and a replica whose link is down are refused. At a
+    /// replica, the check sees only the commands that reach the replica.
     Check {
         /// The server: `redis://HOST:6379`, or `rediss://` for TLS. `USER@HOST` names a user.
         #[arg(long, value_name = "URL")]
@@ -49,10 +53,21 @@ pub enum MoveCommand {
     ///
     /// A repeated copy writes only what differs, and deletes what Redis no longer has. It stops as
     /// soon as an application writes to Starling. Exit code 1 if a key could not be copied.
+    ///
+    /// The copy needs the rights of a front, and takes the --strong options from the cluster, so
+    /// start a front first. It copies databases 0 to 15 with their times to live.
+    ///
+    /// Replies count towards the `maxmemory` of Redis, so the copy stops at a key for which there
+    /// is no room. Raise `maxmemory` by 32 MB, or name a replica, which evicts nothing unless it
+    /// has `replica-ignore-maxmemory no`. A replica is safer, because the size of a reply can only
+    /// be estimated.
     Copy(CopyArgs),
     /// Compare both sides a last time, and end the move for good.
     ///
     /// Stop the writers of Redis first, or use --wait. It fails if keys still change.
+    ///
+    /// Afterwards every copy into these databases is refused. To allow a new move, run `starling
+    /// delete NAME-settings move-ended`.
     Finish(FinishArgs),
 }
 
@@ -62,10 +77,14 @@ pub struct CopyArgs {
     /// The Redis to copy from. Nothing is written to it.
     #[arg(long, value_name = "URL", required_unless_present = "to")]
     from: Option<String>,
-    /// The Redis to copy Starling's keys to.
+    /// The Redis to copy Starling's keys to. Stop the writers first, because this direction cannot
+    /// follow changes. It needs rights on all 16 databases, reads every key back, and fails if
+    /// Redis evicts.
     #[arg(long, value_name = "URL", conflicts_with_all = ["from", "follow"])]
     to: Option<String>,
-    /// Go on copying what changes, until Ctrl-C or `finish`.
+    /// Go on copying what changes, until Ctrl-C or `finish`. This needs CLIENT TRACKING, which
+    /// Redis has from version 6 on. After a flush, a SWAPDB or a lost connection, all keys are
+    /// compared again.
     #[arg(long, conflicts_with = "missing")]
     follow: bool,
     /// If the target has other keys: keep them, and copy only those that it lacks.

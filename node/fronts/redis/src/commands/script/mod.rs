@@ -2,6 +2,12 @@
 //!
 //! Each run has a new Lua state with only what `sandbox.lua` hands out, so it can neither reach
 //! files or the network, nor leave anything behind for the next one.
+//!
+//! If another front changes the key meanwhile, the script runs again, and only its last run is
+//! written. `pcall` catches neither a refusal nor the end of the budget.
+//!
+//! Unlike in Redis, `cjson.decode` takes only strict JSON in UTF-8, up to 127 levels deep, and a
+//! returned number beyond 64 bits becomes the nearest number that fits.
 
 mod budget;
 mod cache;

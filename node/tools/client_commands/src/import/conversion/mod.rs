@@ -3,6 +3,9 @@
 //!
 //! A value that does not fit refuses the whole file: a format that is wrong for one record has
 //! probably misread others. Files: `time` and `decimal` parse one value.
+//!
+//! Two currencies in one field refuse the file too, and so does a local time that occurred twice or
+//! never.
 
 pub(super) mod decimal;
 mod time;
@@ -22,9 +25,14 @@ use time::Zone;
 pub(super) struct Conversions {
     /// A field with dates or times, to store as RFC 3339. Where day and month could be confused,
     /// add the format, as in 'sold=%m/%d/%Y'. May be repeated.
+    ///
+    /// It reads forms such as 2027-03-14, 14.03.2027 and 14 Mar 2027, perhaps with a time and an
+    /// offset. The format is that of `strftime`. Times are stored in UTC. A value that does not fit
+    /// refuses the whole file, and a blank cell stays blank.
     #[arg(long = "time-field", value_name = "FIELD[=FORMAT]", value_parser = time_field)]
     times: Vec<Named<String>>,
-    /// The zone of times that have no offset: one such as +01:00, or 'local'; UTC if omitted.
+    /// The zone of times that have no offset: one such as +01:00, or 'local'; UTC if omitted. For a
+    /// named zone, use 'local' and set the variable TZ.
     #[arg(
         long,
         value_name = "ZONE",

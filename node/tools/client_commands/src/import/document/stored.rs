@@ -2,6 +2,10 @@
 //!
 //! A field is identified by its name and its kind. An edit of another kind would therefore add a
 //! second field of the same name, which no struct and no plain record can hold.
+//!
+//! To set a counter, the import adds the difference, on the condition that the document is
+//! unchanged. So such an import can be resumed after any time. During a failover, or in two
+//! regions, two imports can both pass that condition, and another import then corrects the counter.
 
 use std::collections::BTreeSet;
 

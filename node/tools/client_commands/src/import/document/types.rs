@@ -1,5 +1,9 @@
 //! Notes which fields of a JSON file hold strings, and which hold other values. A document does not
 //! store that, so an export must be told.
+//!
+//! With these types, exported records equal those of the file, except for nulls, empty objects and
+//! empty sets, which are not stored, the order of records, members and elements, and the spelling
+//! of counters.
 
 use std::collections::BTreeMap;
 

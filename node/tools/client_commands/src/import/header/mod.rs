@@ -2,7 +2,8 @@
 //!
 //! Spreadsheets separate fields by a character that depends on the language, and people put titles
 //! above their tables. Both are accepted if the result is certain: the header is a row that
-//! contains all required names, in any letter case and with any spaces around them.
+//! contains all required names, in any letter case and with any spaces around them. The header is
+//! sought among the first 1,000 rows.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
