@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts a Redis front on the cluster of STARLING_URL, and prints the table of docs/redis.md.
+# Starts a Redis front on the cluster of STARLING_URL, and prints the CPU time of its commands.
 #
 #   deploy/bench_redis.sh BINARY NODE_PID...      COUNT and FRONT_OPTIONS change the run
 set -euo pipefail

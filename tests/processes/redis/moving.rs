@@ -41,10 +41,11 @@ async fn the_procedure_of_the_manual_loses_nothing_at_a_replica() -> anyhow::Res
 }
 
 fn steps_of_the_manual(from: &Server, to: &Server) -> Vec<String> {
-    let manual = include_str!("../../../docs/redis-move.md");
+    let manual = include_str!("../../../docs/redis.md");
     let lines = manual
         .lines()
-        .filter_map(|line| line.strip_prefix("$ starling "));
+        .filter_map(|line| line.strip_prefix("$ starling "))
+        .filter(|line| line.starts_with("redis-move "));
     let lines = lines.map(|line| {
         let server = if line.contains("--to") { to } else { from };
         line.replace(

@@ -22,7 +22,7 @@ pub fn page() -> anyhow::Result<String> {
             }
         }
     }
-    Ok(page)
+    Ok(page + REDIS_FRONT)
 }
 
 /// Returns the name of a metric as queries use it.
@@ -39,6 +39,23 @@ const INTRODUCTION: &str = "\
 
 `GET /metrics` on the HTTP port of a node (`listen.http`) returns its metrics as OpenMetrics \
 text, for Prometheus. Metrics that end in `_total` are counters. They are reset when the \
-node restarts. The Redis front has [its own metrics](redis.md#health-and-metrics). It and the \
+node restarts. The Redis front has [its own metrics](#the-redis-front). It and the \
 gateway also have those of [the process](#the-process).
+";
+
+const REDIS_FRONT: &str = "
+## The Redis front
+
+A front serves these on the address of `--http`. It also answers `INFO`, which `redis_exporter` \
+reads.
+
+| metric | meaning |
+|---|---|
+| `starling_redis_commands_total` | Commands by name. |
+| `starling_redis_command_microseconds_total` | The time until commands were answered, by name. |
+| `starling_redis_errors_total` | Error replies by their first word. |
+| `starling_redis_connections` | Open connections. |
+| `starling_redis_conflicts_total` | Writes that started again because their key had changed. |
+| `starling_redis_commit_seconds` (histogram) | The time to read, run and write the waiting \
+commands of a key. |
 ";
