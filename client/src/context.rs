@@ -42,7 +42,8 @@ impl Context {
         }
     }
 
-    /// Returns the context as hexadecimal text, for a header, a form or a file.
+    /// Returns the context as hexadecimal text, for a header, a form or a file. A context is
+    /// usually smaller than 400 bytes.
     pub fn to_token(&self) -> String {
         HEXLOWER.encode(&[&[VERSION][..], &self.binding.to_be_bytes(), &self.token].concat())
     }
