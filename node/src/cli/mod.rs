@@ -331,6 +331,11 @@ enum Command {
     ///
     /// Each worker starts its next operation when the previous one has finished. Read workloads
     /// load their keys before the measurement. All keys stay in the bucket.
+    ///
+    /// The CPU time and the bytes to disk are reported only if all nodes run on this machine.
+    /// They include other clients and the compactions of earlier runs, so measure an idle cluster.
+    /// A short run does not pay for its own compactions. A high percentile is printed only if ten
+    /// operations lie beyond it.
     Bench(bench::BenchOptions),
     /// Print shell completions.
     Completions(manual::CompletionsOptions),
