@@ -91,9 +91,14 @@ async fn each_screen_is_right_and_takes_its_requests_through_a_kill() {
     assert_eq!(chat.unread(GENERAL, "eve").await.unwrap(), 5);
     requests.take();
 
-    let found = chat.search(GENERAL, "eve").await.unwrap();
-    assert_eq!(texts(&found), ["20", "10", "0"]);
-    assert_eq!(requests.take(), ["find", "read_many"]);
+    // The hits are read one by one if their shared request meets a dead or slow node.
+    let search_until_shared = async {
+        while requests.take() != ["find", "read_many"] {
+            let found = chat.search(GENERAL, "eve").await.unwrap();
+            assert_eq!(texts(&found), ["20", "10", "0"]);
+        }
+    };
+    timeout(PATIENCE, search_until_shared).await.unwrap();
 
     // Observers do not see polls.
     let mut screen = chat.screen(GENERAL).await.unwrap();
