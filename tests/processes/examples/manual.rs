@@ -1,5 +1,5 @@
-//! Runs the commands and programs of the pages for users: the tutorial, data types, recipes,
-//! the client and guarantees.
+//! Runs the commands and programs of the pages for users: the tutorial, data types, the client
+//! and guarantees.
 
 use std::fs;
 
@@ -122,20 +122,8 @@ fn bucket_of(command: &str) -> Option<&str> {
 #[test]
 fn every_command_for_operators_is_valid() -> anyhow::Result<()> {
     let mut count = 0;
-    for name in [
-        "docs/operate.md",
-        "docs/access.md",
-        "docs/ring.md",
-        "docs/troubleshoot.md",
-        "docs/disk-problems.md",
-        "docs/emergencies.md",
-        "docs/upgrade.md",
-        "docs/regions.md",
-        "docs/reference/clusters.md",
-        "docs/reference/import.md",
-        "docs/performance.md",
-    ] {
-        for block in Page::read(name)?.blocks() {
+    for page in Page::manual()? {
+        for block in page.blocks() {
             let text = block.text.replace("\\\n", " ");
             let lines = text
                 .lines()
@@ -151,7 +139,8 @@ fn every_command_for_operators_is_valid() -> anyhow::Result<()> {
                 });
                 ensure!(
                     error.is_none(),
-                    "{name}: {line}\n{}",
+                    "{}: {line}\n{}",
+                    page.name,
                     error.context("an error")?
                 );
                 count += 1;
@@ -181,20 +170,7 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
             examples.push(without_indentation(&fs::read_to_string(path)?));
         }
     }
-    for name in [
-        "README.md",
-        "docs/tutorial.md",
-        "docs/recipes.md",
-        "docs/client.md",
-        "docs/guarantees.md",
-        "docs/data-types.md",
-        "docs/documents.md",
-        "docs/indexes.md",
-        "docs/partition-keys.md",
-        "docs/strong-keys.md",
-        "docs/watches.md",
-    ] {
-        let page = Page::read(name)?;
+    for page in Page::manual()? {
         for block in page
             .blocks()
             .iter()
@@ -202,7 +178,7 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
         {
             let program = without_indentation(block.text);
             let is_run = examples.iter().any(|example| example.contains(&program));
-            ensure!(is_run, "{name}: no example contains\n{}", block.text);
+            ensure!(is_run, "{}: no example contains\n{}", page.name, block.text);
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use starling_tests::cluster::{PATIENCE, starling, timeout_variable};
 
 /// A page of the documentation.
 pub struct Page {
-    name: String,
+    pub name: String,
     pub text: String,
 }
 
@@ -28,6 +28,18 @@ impl Page {
         let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         let name = name.to_owned();
         Ok(Self { name, text })
+    }
+
+    /// Reads the README and all pages of the manual, without the generated references.
+    pub fn manual() -> anyhow::Result<Vec<Self>> {
+        let mut pages = vec![Self::read("README.md")?];
+        for entry in fs::read_dir(root().join("docs"))? {
+            let name = entry?.file_name();
+            if Path::new(&name).extension() == Some("md".as_ref()) {
+                pages.push(Self::read(&format!("docs/{}", name.display()))?);
+            }
+        }
+        Ok(pages)
     }
 
     /// Returns all code blocks in their order.

@@ -1,9 +1,10 @@
-//! Checks the links between the pages of the documentation: each file and each heading must exist.
+//! Checks the links between the pages of the documentation, and those from messages and help texts
+//! to the manual: each file and each heading must exist.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{entries, name_of, root};
+use super::{entries, name_of, root, rust_files};
 
 #[test]
 fn every_link_in_the_documentation_has_a_target() {
@@ -22,10 +23,25 @@ fn every_link_in_the_documentation_has_a_target() {
 }
 
 #[test]
+fn every_page_that_the_code_names_exists() {
+    let root = root();
+    let mut broken = String::new();
+    for path in rust_files(&root) {
+        let text = fs::read_to_string(&path).expect("a file can be read");
+        for page in named_pages(&text).filter(|page| !exists(&root.join("README.md"), page)) {
+            broken.extend(["\n  ", &path.to_string_lossy(), ": ", page]);
+        }
+    }
+    assert!(broken.is_empty(), "broken links:{broken}");
+}
+
+#[test]
 fn links_and_headings_are_found() {
     let text = "# A `b`, c\n[x](y.md#z) `[no](link)`\n```sh\n# none [a](b)\n```\n[u](v)\n";
     assert_eq!(targets(text), ["y.md#z", "v"]);
     assert_eq!(anchors(text), ["a-b-c"]);
+    let message = "see docs/operate.md#upgrade. Or docs/reference (docs/client.md)";
+    assert!(named_pages(message).eq(["docs/operate.md#upgrade", "docs/client.md"]));
 }
 
 /// Returns the pages at the top of the tree, of the manual, and in the folder of each crate.
@@ -65,6 +81,13 @@ fn targets(text: &str) -> Vec<String> {
         found.extend(links.filter_map(|rest| Some(rest.split_once(')')?.0.to_owned())));
     }
     found
+}
+
+/// Returns the pages of the manual that a source file names, with their anchors.
+fn named_pages(text: &str) -> impl Iterator<Item = &str> {
+    let names = text.split(|c: char| !c.is_alphanumeric() && !"-./#".contains(c));
+    let names = names.map(|name| name.trim_end_matches('.'));
+    names.filter(|name| name.starts_with("docs/") && name.contains(".md"))
 }
 
 /// Returns the anchors of all headings, as GitHub creates them.

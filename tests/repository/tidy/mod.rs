@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 mod imports;
 mod lines;
 mod links;
+mod manual;
 mod source;
 mod structure;
 mod tree;
@@ -59,6 +60,7 @@ fn the_tree_is_tidy() {
     violations.extend(sources.iter().flat_map(check_file));
     violations.extend(structure::check(&sources));
     violations.extend(versions::check(&root));
+    violations.extend(manual::check(&root));
     violations.sort();
     let report: String = violations
         .iter()
@@ -182,7 +184,7 @@ fn name_of(path: &Path) -> String {
 }
 
 /// The number of rules in CONTRIBUTING.md that have a check.
-const RULES: usize = 20;
+const RULES: usize = 21;
 
 /// A path, the text after the first line, and the rule that it violates.
 const CASES: &[(&str, &str, usize)] = &[
