@@ -132,6 +132,14 @@ fn the_help_lists_each_command_on_one_line_under_its_group() {
 }
 
 #[test]
+fn the_paragraphs_of_a_long_help_are_wrapped() {
+    let help = parse("bench --help").expect_err("it prints the help");
+    let help = help.to_string();
+    let (paragraphs, _) = help.split_once("Usage:").expect("a usage");
+    assert!(paragraphs.lines().all(|line| line.len() <= 100), "{help}");
+}
+
+#[test]
 fn an_error_shows_the_usage_of_its_command() {
     let error = parse("incr words").expect_err("the key is missing");
     let text = error.to_string();
