@@ -24,7 +24,8 @@ pub(crate) enum CertCommand {
         #[command(flatten)]
         certs: CertificateDirectory,
         /// Replace the key of the authority, and keep the cluster's id. ca.pem then contains the
-        /// old certificate, too: copy it to all nodes and clients before you renew theirs.
+        /// old certificate, too: copy it to all nodes and clients before you renew theirs. This
+        /// also works if ca.key is lost.
         #[arg(long)]
         renew: bool,
         /// How long the certificate is valid: a number of days, or a period such as 90d or 1y.

@@ -2,8 +2,8 @@
 //!
 //! No key is ever overwritten, because a lost key cannot be restored.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use rcgen::KeyPair;
 
@@ -103,19 +103,23 @@ impl Authority {
         Ok(files)
     }
 
-    /// Replaces the authority in a directory with one that has a new key for the same cluster, see
-    /// [`Authority::renew`]. The earlier key stays as `ca-old.key`.
+    /// Replaces the authority in a directory with one that has a new key for the same cluster. The
+    /// earlier certificate stays in the file, and the earlier key, unless it is lost, as
+    /// `ca-old.key`.
     pub fn renew_in(
         directory: &Path,
         validity: Validity,
     ) -> Result<CertificateFiles, AuthorityError> {
-        let renewed = Self::load(directory)?.renew(validity)?;
         let files = CertificateFiles::of_authority(directory);
+        let renewed = Self::succeeding(&Pem::File(files.certificate.clone()), validity)?;
         let old = directory.join(OLD_CA_KEY);
         refuse_existing(&old)?;
         // The copy is on the disk before the key is replaced, so a power failure loses no key.
-        let key = fs::read(&files.private_key).map_err(unwritable)?;
-        replace_file(&old, &key, FileAccess::Owner).map_err(unwritable)?;
+        match fs::read(&files.private_key) {
+            Ok(key) => replace_file(&old, &key, FileAccess::Owner).map_err(unwritable)?,
+            Err(lost) if lost.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(unwritable(error)),
+        }
         files.replace(renewed.certificate(), &renewed.private_key())?;
         Ok(files)
     }

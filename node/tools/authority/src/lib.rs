@@ -65,11 +65,14 @@ impl Authority {
         Self::of_cluster(cluster, validity)
     }
 
-    /// Creates an authority with a new key for the same cluster. Its certificate is followed by
-    /// that of this authority, so that trusting the file means trusting both.
-    pub fn renew(&self, validity: Validity) -> Result<Self, AuthorityError> {
-        let mut renewed = Self::of_cluster(self.cluster, validity)?;
-        renewed.certificate += &self.certificate;
+    /// Creates an authority with a new key for the cluster of an earlier authority, whose key is
+    /// not needed. Its certificate is followed by the earlier ones, so that trusting the file means
+    /// trusting all of them.
+    fn succeeding(earlier: &Pem, validity: Validity) -> Result<Self, AuthorityError> {
+        let chain = earlier.certificates()?;
+        let newest = chain.first().ok_or(IdentityError::NoCertificate)?;
+        let mut renewed = Self::of_cluster(Principal::from_certificate(newest)?.cluster, validity)?;
+        renewed.certificate += &earlier.text()?;
         Ok(renewed)
     }
 
