@@ -46,6 +46,12 @@ impl TrustRoots {
         })
     }
 
+    /// Returns whether several authorities are trusted, as while one replaces another.
+    #[must_use]
+    pub fn are_several(&self) -> bool {
+        self.certificates.len() > 1
+    }
+
     pub(super) fn of(certificates: Vec<CertificateDer<'static>>) -> Result<Self, rustls::Error> {
         let mut store = RootCertStore::empty();
         for certificate in &certificates {

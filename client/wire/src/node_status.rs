@@ -78,6 +78,9 @@ pub struct Vitals {
     /// The indexes that skip values or lack defaults.
     #[serde(default)]
     pub index_omissions: Vec<IndexOmissions>,
+    /// Whether the node trusts another authority besides the newest.
+    #[serde(default)]
+    pub trusts_old_authority: bool,
 }
 
 /// The large users of a node's memory, in bytes.

@@ -1,4 +1,5 @@
-//! Replacing the authority and all certificates of a running cluster, as `docs/operate.md` says.
+//! Replacing the authority and all certificates of a running cluster, as `docs/operate.md` says,
+//! also after the loss of the authority's key.
 
 use std::fs;
 use std::path::Path;
@@ -15,18 +16,26 @@ async fn the_authority_of_a_running_cluster_is_replaced() -> anyhow::Result<()> 
     let authority = cluster.certificates().authority_file();
     let directory = authority.parent().context("it is in a directory")?;
 
+    fs::remove_file(directory.join("ca.key"))?;
     create(&cluster, directory, &["ca", "--renew"]).await?;
     restart_all(&mut cluster, "both authorities").await?;
 
     create(&cluster, directory, &["node", "n1", "n2", "n3", "--renew"]).await?;
     create(&cluster, directory, &["client", "test", "--renew"]).await?;
     restart_all(&mut cluster, "renewed certificates").await?;
+    let trusted = "an old authority is still trusted by";
+    for command in ["status", "doctor"] {
+        let out = cluster.run_line(command).await?.out;
+        ensure!(out.contains(&format!("{trusted} n1, n2, n3")), "{out}");
+    }
 
     let both = fs::read_to_string(&authority)?;
     let end = both.find(END).context("a certificate")? + END.len();
     ensure!(both[end..].contains(END), "the old authority is missing");
     fs::write(&authority, &both[..end])?;
     restart_all(&mut cluster, "the new authority alone").await?;
+    let out = cluster.run_line("status").await?.out;
+    ensure!(!out.contains(trusted), "{out}");
     cluster.finish()
 }
 

@@ -121,6 +121,7 @@ impl EventLoop {
                 }),
                 memory: Some(Box::new(memory)),
                 with_old_authority: certificates.with_old_authority(),
+                trusts_old_authority: certificates.trusts_old_authority,
                 ..Vitals::default()
             },
         }

@@ -14,6 +14,8 @@ pub(crate) struct CertificateState {
     pub(crate) own: Vec<Expiry>,
     /// The node, if its certificate is not from the newest authority.
     pub(crate) own_with_old_authority: Option<Role>,
+    /// Whether the node trusts another authority besides the newest.
+    pub(crate) trusts_old_authority: bool,
     /// The certificate expiries and old authorities of connected clients. Other nodes report their
     /// own.
     pub(crate) clients: ClientExpiries,

@@ -162,6 +162,7 @@ impl CertificateWatch {
         state.own = own.map_or_else(Vec::new, |own| own.expiries(roots));
         let old = own.filter(|own| own.has_old_authority(roots));
         state.own_with_old_authority = old.map(|own| own.principal().role.clone());
+        state.trusts_old_authority = roots.are_several();
     }
 }
 

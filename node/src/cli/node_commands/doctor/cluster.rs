@@ -159,10 +159,17 @@ fn certificates(member: &MemberSummary) -> impl Iterator<Item = Finding> {
 
 fn old_authority(summary: &Summary) -> Option<Finding> {
     let names = summary.with_old_authority.join(", ");
-    (!names.is_empty()).then(|| {
-        Finding::new(
+    if !names.is_empty() {
+        return Some(Finding::new(
             format!("these still have a certificate of an old authority: {names}"),
             "renew and install them before you remove that authority from ca.pem",
+        ));
+    }
+    let nodes = &summary.trusting_old_authority;
+    (!nodes.is_empty()).then(|| {
+        Finding::new(
+            format!("an old authority is still trusted by {nodes}"),
+            "once all certificates are renewed, remove that authority from ca.pem there",
         )
     })
 }

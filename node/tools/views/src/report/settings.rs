@@ -79,10 +79,26 @@ impl ClusterReport {
         BTreeSet::from_iter(names).into_iter().collect()
     }
 
+    /// Returns the nodes that would accept a certificate of an old authority, as a list in words.
+    pub(crate) fn trusting_old_authority(&self) -> String {
+        let vitals = |node| self.reports.get(&node)?.vitals.as_ref();
+        self.names(|node| vitals(node).is_some_and(|vitals| vitals.trusts_old_authority))
+    }
+
     pub(super) fn authority_note(&self) -> Option<String> {
-        let names = self.with_old_authority().join(", ");
-        (!names.is_empty())
-            .then(|| format!("still with a certificate of an old authority: {names}"))
+        let holders = self.with_old_authority().join(", ");
+        if !holders.is_empty() {
+            return Some(format!(
+                "still with a certificate of an old authority: {holders}"
+            ));
+        }
+        let nodes = self.trusting_old_authority();
+        (!nodes.is_empty()).then(|| {
+            format!(
+                "an old authority is still trusted by {nodes}\n  Next: once all certificates are \
+                 renewed, remove that authority from ca.pem there"
+            )
+        })
     }
 
     fn names(&self, includes: impl Fn(u64) -> bool) -> String {

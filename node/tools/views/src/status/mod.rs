@@ -70,6 +70,8 @@ pub struct Summary {
     pub notes: Vec<String>,
     /// The nodes and connected clients whose certificates are from an old authority.
     pub with_old_authority: Vec<String>,
+    /// The nodes that still trust an old authority, separated by commas.
+    pub trusting_old_authority: String,
     /// The members by their names.
     pub members: Vec<MemberSummary>,
     /// The regions, if there are several.
@@ -176,6 +178,7 @@ impl Summary {
             advice: cluster.advice(),
             notes: progress_notes(&cluster).chain(cluster.notes()).collect(),
             with_old_authority: cluster.with_old_authority(),
+            trusting_old_authority: cluster.trusting_old_authority(),
             regions: cluster.regions(),
             status: ClusterStatus::of(&cluster),
             has_plan,
