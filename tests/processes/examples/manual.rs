@@ -118,9 +118,10 @@ fn bucket_of(command: &str) -> Option<&str> {
     words.nth(usize::from(has_subcommand))
 }
 
-/// Checks the commands that need real machines: their options exist, and nothing is missing.
+/// Checks all commands, also those that need real machines: their options exist, and nothing is
+/// missing.
 #[test]
-fn every_command_for_operators_is_valid() -> anyhow::Result<()> {
+fn every_command_on_the_pages_is_valid() -> anyhow::Result<()> {
     let mut count = 0;
     for page in Page::manual()? {
         for block in page.blocks() {
@@ -151,13 +152,20 @@ fn every_command_for_operators_is_valid() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Splits a command at its spaces, without the comment behind it.
+/// Splits a command at the spaces outside of quotes, up to a comment or an operator of the shell.
 fn words(line: &str) -> impl Iterator<Item = &str> {
-    let command = line.split(" #").next().unwrap_or(line);
-    command
-        .split_whitespace()
-        .map(|word| word.trim_matches('\''))
+    let mut is_quoted = false;
+    let words = line.split(move |c| {
+        is_quoted ^= QUOTES.contains(&c);
+        c == ' ' && !is_quoted
+    });
+    words
+        .filter(|word| !word.is_empty())
+        .take_while(|word| !["#", "|", "&"].contains(word))
+        .map(|word| word.trim_matches(QUOTES))
 }
+
+const QUOTES: [char; 2] = ['\'', '"'];
 
 /// The examples of the client library are run by another test.
 #[test]
