@@ -86,6 +86,10 @@ async fn only_its_own_buckets(cluster: &Cluster, shop: &CertificateFiles) -> any
     as_shop("status")
         .await?
         .expect(1, &["access grant shop monitor`"])?;
+    as_shop("backup create denied/nightly")
+        .await?
+        .expect(1, &["access grant shop backup"])?;
+    ensure!(!cluster.directory().join("denied").exists());
     let list = as_shop("bucket list").await?;
     ensure!(
         list.out.contains("carts") && !list.out.contains("payroll"),

@@ -38,7 +38,7 @@ impl Scene {
         let client = cluster.client().await?;
         let location = Location::Directory(cluster.directory().join("r"));
         client.create_bucket("b").kind(kind).await?;
-        location.prepare()?;
+        std::fs::create_dir(cluster.directory().join("r"))?;
         let repository = Repository::open(&location, &Credentials::Environment, None).await?;
         Ok(Self {
             cluster,

@@ -33,7 +33,8 @@ pub use error::Error;
 pub use layers::Overlay;
 pub use prune::{Pruned, Retention, prune};
 pub use repository::{
-    BackupId, Credentials, EncryptionKey, Location, Manifest, Repository, list_buckets,
+    BackupId, Credentials, EncryptionKey, Location, Manifest, NewDirectories, Repository,
+    list_buckets,
 };
 pub use restore::{
     Event, KeyProgress, KeyRestore, KeyRules, Lacking, Mode, Outcome, Overwrites, Part,

@@ -3,9 +3,23 @@
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, absolute};
+use std::path::{Path, PathBuf, absolute};
 
 use super::BackupId;
+
+/// The directories that were created for a repository, innermost first. Dropping this removes those
+/// that are still empty, so that a refused backup leaves nothing behind.
+#[derive(Debug, Default)]
+#[must_use = "dropping this removes the new directory again"]
+pub struct NewDirectories(Vec<PathBuf>);
+
+impl Drop for NewDirectories {
+    fn drop(&mut self) {
+        for directory in &self.0 {
+            fs::remove_dir(directory).ok();
+        }
+    }
+}
 
 /// Returns the advice to append to the message of an error, which is empty for most errors.
 pub(super) fn advice(kind: io::ErrorKind) -> &'static str {
@@ -18,18 +32,17 @@ pub(super) fn advice(kind: io::ErrorKind) -> &'static str {
 }
 
 /// Creates a directory with mode 0700, and syncs its parents to survive a power failure.
-pub(super) fn create(path: &Path) -> io::Result<()> {
+pub(super) fn create(path: &Path) -> io::Result<NewDirectories> {
     let path = absolute(path)?;
-    let new = path
-        .ancestors()
-        .take_while(|ancestor| !ancestor.exists())
-        .count();
+    let missing = path.ancestors().take_while(|ancestor| !ancestor.exists());
+    let new = NewDirectories(missing.map(Path::to_owned).collect());
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(&path)?;
-    let mut parents = path.ancestors().skip(1).take(new);
-    parents.try_for_each(|parent| File::open(parent)?.sync_all())
+    let mut parents = path.ancestors().skip(1).take(new.0.len());
+    parents.try_for_each(|parent| File::open(parent)?.sync_all())?;
+    Ok(new)
 }
 
 /// Removes the half-written files and empty directories of ended runs, which object listings do not

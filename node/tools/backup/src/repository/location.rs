@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use super::NewDirectories;
 use crate::error::Error;
 
 /// Where a repository is.
@@ -34,9 +35,9 @@ pub enum Credentials {
 
 impl Location {
     /// Creates the repository's directory, accessible only to its owner. Does nothing for S3.
-    pub fn prepare(&self) -> Result<(), Error> {
+    pub fn prepare(&self) -> Result<NewDirectories, Error> {
         let Self::Directory(path) = self else {
-            return Ok(());
+            return Ok(NewDirectories::default());
         };
         let made = super::directory::create(path);
         made.map_err(|error| {

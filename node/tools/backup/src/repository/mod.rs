@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 use object_store::local::LocalFileSystem;
 
 use crate::error::Error;
+pub use directory::NewDirectories;
 pub(crate) use history::Summary;
 pub use location::{Credentials, Location};
 pub use manifest::{BackupId, Manifest, list_buckets};

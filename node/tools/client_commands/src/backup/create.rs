@@ -51,7 +51,8 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
             "--keep-journal is 7d at most, and --rate 10kB at least; nothing was done".to_owned()
         ));
     }
-    let repository = options.repository.open(true).await?;
+    let _new_directories = options.repository.location()?.prepare()?;
+    let repository = options.repository.open().await?;
     if options.repository.is_root_in_foreign_directory() {
         output.note(FOREIGN_DIRECTORY);
     }

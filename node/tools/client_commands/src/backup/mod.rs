@@ -112,12 +112,12 @@ impl RepositoryCommand {
             Self::List {
                 repository,
                 max_age,
-            } => list(&repository.open(false).await?, max_age, output).await,
+            } => list(&repository.open().await?, max_age, output).await,
             Self::Verify {
                 repository,
                 backup,
                 read,
-            } => verify(&repository.open(false).await?, backup, read, output).await,
+            } => verify(&repository.open().await?, backup, read, output).await,
             Self::Prune {
                 repository,
                 keep_last,
@@ -130,7 +130,7 @@ impl RepositoryCommand {
                     daily: keep_daily.unwrap_or(0),
                     accepts_shrinkage: accept_shrinkage,
                 };
-                prune(&repository.open(false).await?, retention, dry_run, output).await
+                prune(&repository.open().await?, retention, dry_run, output).await
             }
         }
     }

@@ -49,12 +49,13 @@ impl RepositoryOptions {
             && std::fs::metadata(&self.repository).is_ok_and(|directory| directory.uid() != 0)
     }
 
-    /// Opens the repository. With `creates`, its directory need not exist.
-    pub(super) async fn open(&self, creates: bool) -> anyhow::Result<Repository> {
-        let location = self
-            .repository
-            .parse::<Location>()
-            .map_err(|error| UsageError(error.to_string()))?;
+    pub(super) fn location(&self) -> Result<Location, UsageError> {
+        let location = self.repository.parse::<Location>();
+        location.map_err(|error| UsageError(error.to_string()))
+    }
+
+    pub(super) async fn open(&self) -> anyhow::Result<Repository> {
+        let location = self.location()?;
         let key = self
             .key_file
             .as_deref()
@@ -65,9 +66,6 @@ impl RepositoryOptions {
             None if self.instance_credentials => Credentials::Instance,
             None => Credentials::Environment,
         };
-        if creates {
-            location.prepare()?;
-        }
         Ok(Repository::open(&location, &credentials, key).await?)
     }
 }
@@ -81,7 +79,7 @@ pub async fn newest_age(repository: &str) -> anyhow::Result<Option<Duration>> {
         credentials: None,
         instance_credentials: false,
     };
-    age_of_newest(&options.open(false).await?).await
+    age_of_newest(&options.open().await?).await
 }
 
 pub(super) async fn age_of_newest(repository: &Repository) -> anyhow::Result<Option<Duration>> {

@@ -172,7 +172,7 @@ impl Options {
 
 /// Restores a backup.
 pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::Result<Exit> {
-    let repository = options.repository.open(false).await?;
+    let repository = options.repository.open().await?;
     let wanted = options.wanted(&repository).await?;
     let backup = options.backup(&repository, output).await?;
     let bar = progress_bar::draw(None, "{bar:30} {pos}/{len} partitions, {eta} left");
