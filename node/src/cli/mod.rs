@@ -204,11 +204,20 @@ enum Command {
     Data(DataCommand),
     /// Run a command while holding a lease of a strong bucket.
     ///
-    /// Waits for its turn, and passes the fencing token in `STARLING_FENCING_TOKEN`. The command's
-    /// process group is killed when the lease is lost, or when this process dies. Processes that
-    /// leave the group survive, such as those of `setsid`, or of `timeout` without `--foreground`.
-    /// SIGINT, SIGTERM and SIGHUP are passed on as SIGTERM. Ctrl-Z stops the command and the
-    /// renewals. Processes that outlast the command by 5 seconds are terminated.
+    /// Waits for its turn, and passes the fencing token in `STARLING_FENCING_TOKEN`. The command
+    /// and all processes that it has started are killed when the lease is lost, or when this
+    /// process dies. That cannot reach the processes of another user, as under `sudo`, or those of
+    /// a service such as Docker, and does not happen while SIGSTOP stops this process.
+    ///
+    /// Ctrl-C, SIGTERM and SIGHUP are passed on as SIGTERM, and the lease is kept until the command
+    /// ends. Its other processes then have 30 seconds, or until the next signal. A command that has
+    /// used the terminal gets Ctrl-C directly. Ctrl-C also ends a script that calls `lock`.
+    ///
+    /// Ctrl-Z, or a prompt from a background job, stops the command and the renewals. `fg`
+    /// continues the command if the lease is still held, and kills it otherwise.
+    ///
+    /// If the command ends by itself, its remaining processes are terminated after 5 seconds.
+    /// Daemons, which have a session of their own, then run on without the lease.
     ///
     /// The exit code is that of the command, or 137 if the lease was lost. If the command was not
     /// run, it is 3 without a majority, 4 when --wait has run out, and otherwise 1.

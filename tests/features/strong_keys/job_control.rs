@@ -70,6 +70,10 @@ fn state_of(pid: &str) -> Option<char> {
     stat.rsplit_once(") ")?.1.chars().next()
 }
 
+fn has_ended(pid: &str) -> bool {
+    state_of(pid).is_none_or(|state| state == 'Z')
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_reads_the_terminal_and_ends_at_ctrl_c() -> anyhow::Result<()> {
     let (cluster, _client) = start().await?;
@@ -149,5 +153,83 @@ async fn another_command_of_the_pipeline_gets_the_terminal_back() -> anyhow::Res
         ))
         .await?;
     ensure!(shell.line_of("paged").await? == "asked more");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn processes_outside_of_the_group_end_with_the_lease_or_with_lock() -> anyhow::Result<()> {
+    let (cluster, client) = start().await?;
+    let mut shell = Shell::open(&cluster)?;
+    for end in ["lost", "TERM", "KILL"] {
+        let script = format!(
+            "echo $PPID >{end}.lock
+             (setsid sh -c 'echo $$ >{end}.orphan; exec sleep 600' &)
+             timeout 600 sh -c 'echo $$ >{end}.worker; exec sleep 600'"
+        );
+        shell.lock(&script).await?;
+        let lock = shell.line_of(&format!("{end}.lock")).await?;
+        let orphan = shell.line_of(&format!("{end}.orphan")).await?;
+        let worker = shell.line_of(&format!("{end}.worker")).await?;
+        if end == "lost" {
+            client.empty_bucket(BUCKET).end_leases().await?;
+        } else {
+            let kill = format!("kill -s {end} {lock}");
+            Command::new("sh").args(["-c", &kill]).status().await?;
+        }
+        for process in [lock, orphan, worker] {
+            until(end, async || has_ended(&process).then_some(())).await?;
+        }
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_daemon_outlasts_a_command_that_ends_by_itself() -> anyhow::Result<()> {
+    let (cluster, _client) = start().await?;
+    let mut shell = Shell::open(&cluster)?;
+    let daemon = "touch started; until test -e code -o ! -e job; do sleep 0.1; done; echo >alive";
+    let wait = "until test -e started; do sleep 0.1; done";
+    shell
+        .lock(&format!("setsid sh -c '{daemon}' & {wait}"))
+        .await?;
+    shell.press("echo $? >code\n").await?;
+    ensure!(shell.line_of("code").await? == "0");
+    shell.line_of("alive").await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ctrl_c_ends_a_script_that_calls_lock() -> anyhow::Result<()> {
+    let (cluster, client) = start().await?;
+    let jobs = client.strong(BUCKET);
+    let mut shell = Shell::open(&cluster)?;
+    // Ctrl-C reaches the job if that has used the terminal, and otherwise the script and `lock`.
+    for (name, prologue) in [("quiet", ":"), ("asking", "stty sane"), ("waiting", ":")] {
+        let script = format!(
+            "echo $$ >{name}.script
+             \"$STARLING\" lock jobs {name} -- sh -c '{prologue}; echo >{name}; exec sleep 600'
+             touch continued"
+        );
+        fs::write(cluster.directory().join("script"), script)?;
+        let mut held = None;
+        if name == "waiting" {
+            held = jobs.lease(name).wait_at_most(PATIENCE).await?;
+        }
+        shell.press("bash script\n").await?;
+        let script = shell.line_of(&format!("{name}.script")).await?;
+        if held.is_some() {
+            let waiters = async || jobs.holder(name).await.ok()?.filter(|it| it.waiters > 0);
+            until("a waiter", waiters).await?;
+        } else {
+            shell.line_of(name).await?;
+        }
+        shell.press("\u{3}").await?;
+        until(name, async || has_ended(&script).then_some(())).await?;
+        ensure!(!cluster.directory().join("continued").exists(), "{name}");
+        let is_released = async || jobs.holder(name).await.ok()?.is_none().then_some(());
+        if held.is_none() {
+            until("the release", is_released).await?;
+        }
+    }
     cluster.finish()
 }

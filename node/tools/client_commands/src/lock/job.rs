@@ -3,9 +3,14 @@
 //! They form a process group of their own, so that all can be signalled and nothing else is. A
 //! **watchdog** leads the group. It kills the group when this process dies, and it is stopped with
 //! the group, which tells this process about Ctrl-Z and about a job that needs the terminal.
+//!
+//! Some processes leave the group, as `timeout` does. This process finds them among its
+//! descendants. After its death they have another parent, so the watchdog finds them by a variable
+//! in their environment.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -15,9 +20,12 @@ use nix::sys::signal::Signal::{
     self, SIGCONT, SIGKILL, SIGSTOP, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU,
 };
 use nix::sys::signal::{SigSet, SigmaskHow, kill, killpg, raise};
-use nix::unistd::{Pid, getpgrp, getsid, tcgetpgrp, tcsetpgrp};
+use nix::sys::wait::{WaitPidFlag, waitpid};
+use nix::unistd::{Pid, getpgrp, getpid, getsid, tcgetpgrp, tcsetpgrp};
 use rustix::process::{WaitId, WaitIdOptions, waitid};
 use tokio::process::{Child, Command};
+
+use super::processes::{Process, adopt_orphans, descendants};
 
 /// A command that runs.
 pub(super) struct Job {
@@ -27,23 +35,33 @@ pub(super) struct Job {
     group: Pid,
     /// The terminal, while the job has it.
     terminal: Option<File>,
+    /// The descendants that are no part of the job: the watchdog, and those that the caller's shell
+    /// has started, as for `> >(gzip)`.
+    unrelated: BTreeSet<Pid>,
+    /// Whether the processes in other sessions have ceased to be a part of the job.
+    spares_daemons: bool,
 }
 
 impl Job {
     pub(super) fn start(command: &[OsString], fencing_token: u64) -> anyhow::Result<Self> {
         let (program, arguments) = command.split_first().context("no command was given")?;
+        // Each job has a name of its own, so that a `lock` in the job does not replace the mark.
+        let mark = format!("_STARLING_JOB_{:016X}", fastrand::u64(..));
         let watchdog = Command::new("/bin/sh")
-            .args(["-c", WATCHDOG])
+            .args(["-c", WATCHDOG, "sh", &mark])
             .stdin(Stdio::piped())
             .process_group(0)
             .spawn()
             .context("/bin/sh cannot be started; the command was not run")?;
         let group = watchdog.id().and_then(|id| i32::try_from(id).ok());
         let group = group.context("the watchdog has ended")?;
+        let unrelated = descendants(&BTreeSet::new());
+        adopt_orphans();
         let command = Command::new(program)
             .args(arguments)
             .process_group(group)
             .env("STARLING_FENCING_TOKEN", fencing_token.to_string())
+            .env(mark, "1")
             .spawn()
             .with_context(|| format!("{} cannot be started", program.display()))?;
         Ok(Self {
@@ -51,6 +69,8 @@ impl Job {
             watchdog,
             group: Pid::from_raw(group),
             terminal: None,
+            unrelated: unrelated.iter().map(|process| process.id).collect(),
+            spares_daemons: false,
         })
     }
 
@@ -59,9 +79,31 @@ impl Job {
         self.command.wait().await
     }
 
-    /// Waits until only the watchdog is left of the group.
-    pub(super) async fn wait_for_group(&self) {
-        while has_followers(self.group) {
+    /// Lets the processes run on that have started a session of their own, such as `ssh-agent`.
+    pub(super) fn spare_daemons(&mut self) {
+        self.spares_daemons = true;
+    }
+
+    pub(super) fn has_terminal(&self) -> bool {
+        self.terminal.is_some()
+    }
+
+    /// Reaps the adopted processes that have ended.
+    pub(super) fn reap_orphans(&self) {
+        let command = self.command.id().and_then(|id| i32::try_from(id).ok());
+        for process in descendants(&self.unrelated) {
+            if process.is_zombie
+                && process.parent == getpid()
+                && Some(process.id.as_raw()) != command
+            {
+                waitpid(process.id, Some(WaitPidFlag::WNOHANG)).ok();
+            }
+        }
+    }
+
+    /// Waits until no process of the job runs.
+    pub(super) async fn wait_for_all(&self) {
+        while !self.running().is_empty() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -84,7 +126,7 @@ impl Job {
         if getsid(None) == Ok(getpgrp()) {
             return;
         }
-        self.signal(SIGSTOP);
+        self.halt(SIGSTOP);
         kill(self.group, SIGCONT).unwrap_or_default();
         raise(SIGSTOP).unwrap_or_default();
     }
@@ -115,15 +157,42 @@ impl Job {
 
     /// Kills all processes that are left.
     pub(super) async fn kill(mut self) -> io::Result<()> {
-        self.signal(SIGKILL);
-        // The command may have left the group.
+        self.halt(SIGKILL);
         self.command.kill().await.unwrap_or_default();
         self.take_terminal_back();
         self.watchdog.wait().await.map(drop)
     }
 
+    /// Sends a signal to each process once.
     fn signal(&self, signal: Signal) {
+        let running = self.running();
         killpg(self.group, signal).unwrap_or_default();
+        for process in running.iter().filter(|process| process.group != self.group) {
+            kill(process.id, signal).unwrap_or_default();
+        }
+    }
+
+    /// Stops or kills each process, also those that are started meanwhile.
+    fn halt(&self, signal: Signal) {
+        let mut halted = BTreeSet::new();
+        for _ in 0..MOST_SEARCHES {
+            let mut running = self.running();
+            running.retain(|process| halted.insert(process.id));
+            for process in &running {
+                kill(process.id, signal).unwrap_or_default();
+            }
+            killpg(self.group, signal).unwrap_or_default();
+            if running.is_empty() {
+                break;
+            }
+        }
+    }
+
+    fn running(&self) -> Vec<Process> {
+        let is_spared = |it: &Process| self.spares_daemons && getsid(None) != Ok(it.session);
+        let mut all = descendants(&self.unrelated);
+        all.retain(|process| !process.is_zombie && !is_spared(process));
+        all
     }
 
     /// Returns the signal that has stopped the watchdog since the last call.
@@ -154,18 +223,14 @@ impl Job {
     }
 }
 
-/// Does a process run in the group, other than its leader?
-fn has_followers(group: Pid) -> bool {
-    let group = group.to_string();
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut others = processes.filter(|process| process.file_name() != *group);
-    others.any(|process| {
-        let stat = fs::read_to_string(process.path().join("stat")).unwrap_or_default();
-        // The state, the parent and the group follow the name, which may hold anything.
-        let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
-        !fields.starts_with('Z') && fields.split(' ').nth(2) == Some(&group)
-    })
-}
-
-/// Kills its process group when its pipe closes.
-const WATCHDOG: &str = "trap '' TERM INT HUP QUIT; read -r it; kill -s KILL 0";
+/// When its pipe closes, kills the processes that have the variable `$1`, and then its own group.
+const WATCHDOG: &str = r#"trap '' TERM INT HUP QUIT; read -r it
+for search in 1 2 3; do
+    for file in $(grep -lsF "$1=" /proc/[0-9]*/environ); do
+        file=${file#/proc/}
+        kill -s KILL "${file%/*}"
+    done
+done 2>/dev/null
+kill -s KILL 0"#;
+/// A process of another user, as under `sudo`, takes no signal and may start others for ever.
+const MOST_SEARCHES: usize = 16;

@@ -1,16 +1,19 @@
 //! `starling lock`: runs a command while it holds a lease.
 
 mod job;
+mod processes;
 
 use std::ffi::OsString;
 use std::io;
-use std::os::unix::process::ExitStatusExt;
-use std::process::{ExitCode, ExitStatus};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, ExitCode, ExitStatus};
 use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::select_all;
-use nix::sys::signal::Signal::{SIGTSTP, SIGTTIN, SIGTTOU};
+use nix::sys::signal::Signal::{SIGINT, SIGTSTP, SIGTTIN, SIGTTOU};
+use nix::sys::signal::killpg;
+use nix::unistd::getpgrp;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
 
@@ -45,15 +48,45 @@ pub struct LockOptions {
 /// Signals that are handled alike.
 struct Signals(Vec<Signal>);
 
+/// The signals that ask this process to end.
+struct Termination {
+    interrupts: Signal,
+    others: Signals,
+    /// Whether Ctrl-C was pressed.
+    is_interrupted: bool,
+}
+
 /// Waits for the lease, and runs the command. Returns its exit code.
 pub async fn run(
     client: &Client,
     options: LockOptions,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
+    let mut signals = Termination::listen()?;
+    let result = run_with_lease(client, &options, &mut signals, output).await;
+    if !signals.is_interrupted {
+        return result;
+    }
+    if let Err(error) = result {
+        output.note(format_args!("{error:#}"));
+    }
+    client.clone().close().await;
+    // A script continues after Ctrl-C unless its command dies of SIGINT. Only a new program gets
+    // rid of the handler.
+    let error = Command::new("/bin/sh")
+        .args(["-c", "kill -s INT $$"])
+        .exec();
+    Err(anyhow::Error::new(error).context("interrupted, and /bin/sh cannot be started"))
+}
+
+async fn run_with_lease(
+    client: &Client,
+    options: &LockOptions,
+    signals: &mut Termination,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
     let bucket = client.strong(&options.bucket);
     let name = &options.name;
-    let mut signals = Signals::of_termination()?;
     let request = bucket.lease(name).ttl(options.ttl).note(&options.note);
     let lease = tokio::select! {
         lease = request.wait_at_most(options.wait.unwrap_or(Duration::MAX)) => {
@@ -80,7 +113,7 @@ pub async fn run(
         ));
         return Ok(Exit::Conflict.into());
     };
-    let Some(ended) = supervise(&options.command, &lease, &mut signals, output)
+    let Some(ended) = supervise(&options.command, &lease, signals, output)
         .await
         .transpose()
     else {
@@ -118,11 +151,11 @@ fn not_acquired(name: &str, error: Error) -> anyhow::Error {
 }
 
 /// Runs a command until it ends, or until the lease is lost (`None`). Either way, all processes of
-/// its group are killed before this returns.
+/// the job are killed before this returns.
 async fn supervise(
     command: &[OsString],
     lease: &Lease,
-    signals: &mut Signals,
+    signals: &mut Termination,
     output: Output,
 ) -> anyhow::Result<Option<ExitStatus>> {
     let mut children = signal(SignalKind::child())?;
@@ -147,21 +180,27 @@ async fn supervise(
                 }
             }
             () = requests.next() => job.yield_terminal(),
-            _ = children.recv() => job.handle_stop(),
+            _ = children.recv() => {
+                job.handle_stop();
+                job.reap_orphans();
+            }
         }
     };
     if let Some(status) = status {
         let is_interrupted = is_terminated || status.signal().is_some();
+        if !is_interrupted {
+            job.spare_daemons();
+        }
         let end_others = async {
             // They may still be writing the command's output, as in `tee >(gzip)`.
-            if !is_interrupted && timeout(LINGER, job.wait_for_group()).await.is_err() {
+            if !is_interrupted && timeout(LINGER, job.wait_for_all()).await.is_err() {
                 output.note("the command has left processes running; they are terminated");
             }
             if !is_terminated {
                 job.terminate();
             }
             // A shell script dies at once, while the programs that it has started still clean up.
-            timeout(GRACE, job.wait_for_group()).await
+            timeout(GRACE, job.wait_for_all()).await
         };
         tokio::select! {
             () = lease.lost() => {}
@@ -169,20 +208,38 @@ async fn supervise(
             _ = end_others => {}
         }
     }
+    let had_terminal = job.has_terminal();
     job.kill().await?;
+    if had_terminal && status.is_some_and(|status| status.signal() == Some(SIGINT as i32)) {
+        // The terminal has sent Ctrl-C only to the job, and not to the script around this process.
+        killpg(getpgrp(), SIGINT).unwrap_or_default();
+        signals.is_interrupted = true;
+    }
     Ok(status)
 }
 
-impl Signals {
-    /// Returns the signals that ask this process to end.
-    fn of_termination() -> io::Result<Self> {
-        let mut signals = vec![signal(SignalKind::interrupt())?, sigterm::listen()?];
+impl Termination {
+    fn listen() -> io::Result<Self> {
+        let mut others = vec![sigterm::listen()?];
         if !sigterm::is_hangup_ignored() {
-            signals.push(signal(SignalKind::hangup())?);
+            others.push(signal(SignalKind::hangup())?);
         }
-        Ok(Self(signals))
+        Ok(Self {
+            interrupts: signal(SignalKind::interrupt())?,
+            others: Signals(others),
+            is_interrupted: false,
+        })
     }
 
+    async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupts.recv() => self.is_interrupted = true,
+            () = self.others.next() => {}
+        }
+    }
+}
+
+impl Signals {
     fn of(signals: &[nix::sys::signal::Signal]) -> io::Result<Self> {
         let signals = signals
             .iter()
