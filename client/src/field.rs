@@ -12,6 +12,7 @@
 //!
 //! In other formats, such as JSON, these types look like their contents.
 
+use std::cell::Cell;
 use std::collections::{BTreeSet, btree_set};
 use std::ops::{AddAssign, Deref, DerefMut, SubAssign};
 use std::{fmt, slice, vec};
@@ -20,8 +21,11 @@ use serde::{Deserialize, Serialize};
 
 use wire::Kind;
 
-/// A number whose concurrent changes add up. Saving sends the difference from the number that was
-/// read, even if you assign a new counter. Arithmetic saturates at the limits of `i64`.
+/// A number whose concurrent changes add up. Change it with `+=` and `-=`, which saturate at the
+/// limits of `i64`.
+///
+/// If the closure of an edit assigns a number, the closure runs again after a concurrent change of
+/// the counter. A `save` and a form always send the difference from the number that was read.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -128,17 +132,52 @@ impl Counter {
     pub fn get(self) -> i64 {
         self.0
     }
+
+    fn step_to(&mut self, number: i64) {
+        let Arithmetic { steps, sum } = ARITHMETIC.get();
+        ARITHMETIC.set(Arithmetic {
+            steps: steps.saturating_add(1),
+            sum: sum.wrapping_add(number.wrapping_sub(self.0)),
+        });
+        self.0 = number;
+    }
+}
+
+/// The `+=` and `-=` on counters that a closure has run. A counter is a plain number, so only this
+/// tally tells an increment from an assignment.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Arithmetic {
+    steps: usize,
+    sum: i64,
+}
+
+thread_local! {
+    static ARITHMETIC: Cell<Arithmetic> = const { Cell::new(Arithmetic { steps: 0, sum: 0 }) };
+}
+
+impl Arithmetic {
+    /// Runs a closure, and returns its result and its arithmetic.
+    pub(crate) fn of<T>(closure: impl FnOnce() -> T) -> (T, Self) {
+        let outer = ARITHMETIC.take();
+        let result = closure();
+        (result, ARITHMETIC.replace(outer))
+    }
+
+    /// Returns whether this arithmetic alone can have changed counters by these amounts.
+    pub(crate) fn explains(self, amounts: impl Iterator<Item = i64> + Clone) -> bool {
+        amounts.clone().count() <= self.steps && amounts.fold(0, i64::wrapping_add) == self.sum
+    }
 }
 
 impl AddAssign<i64> for Counter {
     fn add_assign(&mut self, amount: i64) {
-        self.0 = self.0.saturating_add(amount);
+        self.step_to(self.0.saturating_add(amount));
     }
 }
 
 impl SubAssign<i64> for Counter {
     fn sub_assign(&mut self, amount: i64) {
-        self.0 = self.0.saturating_sub(amount);
+        self.step_to(self.0.saturating_sub(amount));
     }
 }
 

@@ -78,6 +78,8 @@ pub enum Requirement {
     /// failure has the code [`VALUE_EXPIRES`](crate::FailureCode::VALUE_EXPIRES). Nodes of 0.6.0
     /// refuse this.
     NoOwnExpiry,
+    /// The field exists. Nodes of 0.6.0 refuse this.
+    Present(Vec<ByteBuf>),
 }
 
 impl Pick {

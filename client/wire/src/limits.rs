@@ -237,6 +237,7 @@ fn check_requirements(all: &[Requirement]) -> Result<(), LimitError> {
     )?;
     all.iter().try_for_each(|requirement| match requirement {
         Requirement::Missing(path)
+        | Requirement::Present(path)
         | Requirement::NotAlone(path)
         | Requirement::SmallNumber(path)
         | Requirement::Register(path, _)

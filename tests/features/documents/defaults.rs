@@ -229,6 +229,8 @@ impl Model<'_> {
         let submitted: T = serde_json::from_value(changed(shown.clone(), &words[1..], self.time))?;
         let (before, after) = (flatten(&shown, ""), flatten(&json!(submitted), ""));
         let is_creation = !document.exists();
+        let is_stored = |entry: &str| stored_before.keys().any(|path| path.starts_with(entry));
+        let has_lost_entry = (ENTRIES.iter()).any(|it| before.contains_key(*it) && !is_stored(it));
         let result = match call {
             "delete" => documents.delete(key).context(document.context()).await,
             // A writer that stores no defaults, as before format 7.
@@ -257,7 +259,10 @@ impl Model<'_> {
             }
         };
         match result {
-            Err(error) if call == "delete" && error.kind() == ErrorKind::NotCurrent => {
+            Err(error)
+                if (call == "delete" || has_lost_entry)
+                    && error.kind() == ErrorKind::NotCurrent =>
+            {
                 return Ok(());
             }
             Err(error) if !existed && error.kind() == ErrorKind::NotFound => return Ok(()),

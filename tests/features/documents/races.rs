@@ -28,6 +28,12 @@ pub(super) struct Order {
 #[serde(default)]
 struct Line {
     price: u32,
+    count: Counter,
+}
+
+fn line(price: u32) -> Line {
+    let count = Counter(1);
+    Line { price, count }
 }
 
 /// Returns the handles of this many clients, which share no queue, and a new order `17`.
@@ -123,7 +129,7 @@ async fn a_closure_runs_again_only_if_what_it_overwrites_has_changed() -> anyhow
 
     // These are more guards than a write may have.
     let fill = |order: &mut Order| {
-        let lines = (0..1_200).map(|number| (number.to_string(), Line { price: 1 }));
+        let lines = (0..1_200).map(|number| (number.to_string(), line(1)));
         order.lines.extend(lines);
         order.revision += 1;
     };
@@ -148,6 +154,83 @@ async fn a_counter_that_two_devices_take_to_zero_is_zero() -> anyhow::Result<()>
     ensure!(runs == 1 && order.unread == 2);
     let take_two = |order: &mut Order| order.unread -= 2;
     ensure!(race(&both, take_two, take_two).await?.1.unread == -2);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_counter_that_two_closures_assign_has_that_number() -> anyhow::Result<()> {
+    let (cluster, client) = cluster_with_orders().await?;
+    let both = rivals(&cluster).await?;
+    let map = client.bucket("orders").map("17");
+    let assign = |order: &mut Order| order.unread = Counter(1);
+    for (name, amount) in [("unread", 0), ("unread", 4), ("new_messages", -3)] {
+        map.counter(name).add(amount).await?;
+        let (runs, order) = race(&both, assign, assign).await?;
+        ensure!(runs == 2 && order.unread == 1, "{name}: {order:?}");
+    }
+    let count_and_assign = |order: &mut Order| {
+        order.views += 1;
+        order.unread = Counter(7);
+    };
+    let (_, order) = race(&both, count_and_assign, count_and_assign).await?;
+    ensure!(order.views == 2 && order.unread == 7, "{order:?}");
+    let count_and_reset = |order: &mut Order| {
+        order.views += 3;
+        order.views -= 2;
+        order.unread = Counter(0);
+    };
+    let (runs, order) = race(&both, count_and_reset, |order| order.views += 1).await?;
+    ensure!(runs == 1 && order.views == 4 && order.unread == 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_replacements_leave_a_counter_at_their_number() -> anyhow::Result<()> {
+    let (cluster, _) = cluster_with_orders().await?;
+    let [own, other] = rivals(&cluster).await?;
+    for views in (3..40).step_by(2).map(Counter) {
+        let order = Order {
+            views,
+            ..Order::default()
+        };
+        tokio::try_join!(own.replace("17", order.clone()), other.replace("17", order))?;
+        ensure!(own.get_or_default("17").await?.views == views);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_closure_save_or_form_revives_a_removed_entry() -> anyhow::Result<()> {
+    let (cluster, _) = cluster_with_orders().await?;
+    let both = rivals(&cluster).await?;
+    let [own, other] = &both;
+    let add = |order: &mut Order| drop(order.lines.insert("tea".into(), line(4)));
+    let remove = |order: &mut Order| order.lines.clear();
+    let one_more = |order: &mut Order| order.lines.values_mut().for_each(|line| line.count += 1);
+    own.update("17", add).await?;
+    let raise = |order: &mut Order| order.lines.values_mut().for_each(|line| line.price += 1);
+    let (runs, order) = race(&both, one_more, raise).await?;
+    ensure!(runs == 1 && order.lines["tea"].count == 2 && order.lines["tea"].price == 5);
+    let (runs, order) = race(&both, one_more, remove).await?;
+    ensure!(runs == 2 && order.lines.is_empty(), "{order:?}");
+
+    own.update("17", add).await?;
+    let mut stale = own.get_or_default("17").await?;
+    let (shown, context) = (stale.clone(), stale.context().clone());
+    one_more(&mut stale);
+    let submitted = stale.clone();
+    let submit = |id| {
+        own.save_changes("17", &shown, &submitted, context.clone())
+            .idempotency_key(id)
+    };
+    submit("early").await?;
+    other.update("17", remove).await?;
+    submit("early").await?;
+    for result in [submit("late").await, stale.save().await] {
+        let error = result.err().context("a write to the entry has succeeded")?;
+        ensure!((error.kind(), error.outcome()) == (ErrorKind::NotCurrent, Outcome::NotApplied));
+    }
+    ensure!(own.get_or_default("17").await?.lines.is_empty());
     Ok(())
 }
 

@@ -99,7 +99,9 @@ impl Change {
 
     /// Returns whether a concurrent change of a field can fail this change.
     pub(super) fn is_guarded(&self) -> bool {
-        let is_guard = |requirement: &Requirement| *requirement != Requirement::Exists;
+        let is_guard = |requirement: &Requirement| {
+            !matches!(requirement, Requirement::Exists | Requirement::Present(_))
+        };
         self.is_conditional || self.requirements.iter().any(is_guard)
     }
 
@@ -112,6 +114,13 @@ impl Change {
         let difference = self.difference.as_ref();
         let fewer = difference.and_then(|it| it.with_fewer_defaults(&self.edits));
         fewer.map(|fewer| self.edits = fewer).is_some()
+    }
+
+    /// Leaves out the guards of entries, which 0.6.0 does not know. Returns whether there were any.
+    pub(super) fn drop_guards_of_entries(&mut self) -> bool {
+        let count = self.requirements.len();
+        self.requirements.retain(|it| !is_of_entry(it));
+        self.requirements.len() < count
     }
 
     /// `expiry` sets the time to live of a document that stays.
@@ -143,7 +152,9 @@ impl Change {
         } else if code == Some(&FailureCode::OLD_CONTEXT) {
             self.context.is_some()
         } else {
-            self.is_guarded() || self.edits.iter().any(is_removal)
+            self.is_guarded()
+                || self.requirements.iter().any(is_of_entry)
+                || self.edits.iter().any(is_removal)
         }
     }
 
@@ -163,6 +174,10 @@ impl Change {
             difference.is_some_and(|it| it.is_outdated(&self.edits, now.value()))
         }
     }
+}
+
+fn is_of_entry(requirement: &Requirement) -> bool {
+    matches!(requirement, Requirement::Present(_))
 }
 
 const NOTHING_TO_STORE: &str =

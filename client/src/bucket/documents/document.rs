@@ -27,8 +27,6 @@ pub struct Document<T> {
     before: Reading,
 }
 
-type Guards = fn(&Difference, &[Edit]) -> Vec<Requirement>;
-
 impl<T: Serialize + DeserializeOwned> Document<T> {
     pub(super) fn new(answer: ReadAnswer) -> Result<Self, Error> {
         let target = answer.target.clone();
@@ -66,7 +64,10 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
 
     /// Returns the change since the read, with the requirements that `guards` chooses for its
     /// edits.
-    pub(super) fn into_change(self, guards: Guards) -> (Result<Change, Error>, T) {
+    pub(super) fn into_change(
+        self,
+        guards: impl FnOnce(&Difference, &[Edit]) -> Vec<Requirement>,
+    ) -> (Result<Change, Error>, T) {
         let context = self.context().clone();
         let Self {
             value,

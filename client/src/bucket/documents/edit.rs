@@ -8,21 +8,22 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Document;
-use super::mapping::Difference;
-use super::refusals::not_found;
+use super::refusals::{is_unknown_guard, not_found};
 use super::rounds::Rounds;
 use crate::error::Error;
+use crate::field::Arithmetic;
 use crate::key_target::KeyTarget;
 use crate::operations::{WriteOptions, quorum_and_ttl_options};
-use wire::{FailureCode, Outcome, Requirement};
+use wire::Requirement;
 
 /// An edit of a document, which runs when awaited. The timeout covers the read and the write.
 ///
-/// The edit reads again and repeats its closure if another writer has changed a register that the
-/// closure assigns or removes, or a counter that it removes or takes to zero. Other changes of
-/// counters, sets and lists merge, and need no second round. A closure that may refuse is repeated
-/// after [any change](Self::allow_other_changes) of the document. No closure is repeated while its
-/// write may have been applied.
+/// The edit reads again and repeats its closure if another writer has changed a register or a
+/// counter that the closure assigns or removes, has lowered a counter that it takes to zero, or has
+/// removed a struct that it writes to. `+=` and `-=` on counters, and changes of sets and lists,
+/// merge and need no second round. A closure that may refuse is repeated after
+/// [any change](Self::allow_other_changes) of the document. No closure is repeated while its write
+/// may have been applied.
 ///
 /// There is no idempotency key, because a second run could compute another change. After an
 /// error, use [`resend`](super::Documents::resend).
@@ -117,10 +118,13 @@ impl<'a, T: Serialize + DeserializeOwned + Send + 'static, O: 'a> IntoFuture
                 if self.must_exist && !document.exists() {
                     return Err(not_found(&self.target));
                 }
-                if let ControlFlow::Break(refusal) = (self.change)(&mut document) {
-                    return Ok(refusal);
-                }
-                let (change, value) = document.into_change(Difference::guards_of_closure);
+                let arithmetic = match Arithmetic::of(|| (self.change)(&mut document)) {
+                    (ControlFlow::Break(refusal), _) => return Ok(refusal),
+                    (ControlFlow::Continue(()), arithmetic) => arithmetic,
+                };
+                let (change, value) = document.into_change(|difference, edits| {
+                    difference.guards_of_closure(edits, arithmetic)
+                });
                 let mut change = change?;
                 if self.is_conditional {
                     change = change.only_if_unchanged();
@@ -140,11 +144,6 @@ impl<'a, T: Serialize + DeserializeOwned + Send + 'static, O: 'a> IntoFuture
             }
         })
     }
-}
-
-/// Returns whether a node of 0.6.0 has refused the guard of a counter.
-fn is_unknown_guard(error: &Error) -> bool {
-    error.code() == Some(&FailureCode::UNKNOWN_REQUEST) && error.outcome() == Outcome::NotApplied
 }
 
 impl<T, O> fmt::Debug for DocumentEdit<'_, T, O> {

@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 
 use super::attempts::Attempts;
 use super::change::Change;
-use super::refusals::{explained, unsettled};
+use super::refusals::{explained, is_unknown_guard, unsettled};
 use crate::answers::{Batched, ReadAnswer, Written};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, OperationFuture};
@@ -24,8 +24,9 @@ use wire::{Edit, Expiry, Key, Outcome, Withdrawal, WithdrawalStep};
 ///
 /// A save fails with [`NotFound`](crate::ErrorKind::NotFound) if the document was deleted or has
 /// expired since the read. It fails with [`NotCurrent`](crate::ErrorKind::NotCurrent) if it removes
-/// a counter that has changed, or overwrites a changed register that holds a merging type, such as
-/// a `Vec<Counter>`. Read the document again then. A time to live needs a bucket with
+/// a counter that has changed, writes to a struct that another writer has removed from a map or an
+/// `Option`, or overwrites a changed register that holds a merging type, such as a `Vec<Counter>`.
+/// Read the document again then. A time to live needs a bucket with
 /// [`key_expiry`](crate::NewBucket::key_expiry).
 #[must_use = "nothing is saved until this is awaited"]
 pub struct Save {
@@ -124,8 +125,8 @@ impl Save {
     async fn send_to_owners(&mut self, deadline: Duration) -> Result<Batched, Error> {
         let began = self.target.client.clock().uptime();
         let mut result = self.send(None, deadline).await;
-        if let Err(error) = &result
-            && self.drop_defaults(error)
+        while let Err(error) = &result
+            && (self.drop_guards_of_entries(error) || self.drop_defaults(error))
         {
             result = self.send(None, deadline).await;
         }
@@ -202,6 +203,15 @@ impl Save {
         let changes = self.changes.iter_mut().flatten().filter(|_| is_refused);
         changes.fold(false, |has_fewer, change| {
             change.drop_defaults() | has_fewer
+        })
+    }
+
+    /// Returns whether the write can be tried again without the guards that 0.6.0 refuses.
+    fn drop_guards_of_entries(&mut self, error: &Error) -> bool {
+        let is_refused = is_unknown_guard(error);
+        let changes = self.changes.iter_mut().flatten().filter(|_| is_refused);
+        changes.fold(false, |has_fewer, change| {
+            change.drop_guards_of_entries() | has_fewer
         })
     }
 

@@ -10,13 +10,13 @@ use super::changes::{Comparison, Rules};
 use super::defaults::missing_defaults;
 use super::edit_list::EditList;
 use super::encode::{Field, Fields, Leaf, field_at};
-use super::guards::{hash_at, unchanged};
+use super::guards::{hash_at, present, unchanged};
 use super::mismatch::Mismatch;
 use super::reading::{Reader, Reading};
 use super::replacement::{stored_form, stores_nothing};
 use super::verify::verify;
 use crate::answers::{FieldState, MapState};
-use wire::{Edit, Kind, Mutation, Requirement};
+use wire::{Edit, Kind, MAX_REQUIREMENTS, Mutation, Requirement};
 
 /// A document as it was read, and as the program wants it.
 pub(crate) struct Difference {
@@ -151,7 +151,19 @@ impl Difference {
                 .map(as_shown)
                 .collect()
         });
-        let guards = guards.collect();
+        let mut guards = Vec::from_iter(guards);
+        let entries = self.written_entries(&edits);
+        let is_gone = |entry: &&Path| field_at(&reading.fields, entry).is_none();
+        if let Some(gone) = entries.iter().find(is_gone) {
+            guards.push(Requirement::Present(names.spellings.stored_path(gone)));
+        } else {
+            // These entries were there a moment ago, so a form need not fail for their number.
+            let room = (MAX_REQUIREMENTS - OTHER_REQUIREMENTS).saturating_sub(guards.len());
+            let stored = entries
+                .iter()
+                .filter_map(|it| present(current, &reading, it));
+            guards.extend(stored.take(room));
+        }
         let respelled = edits.iter().flat_map(|edit| {
             if names.spellings.affect(&edit.path) {
                 names.stored_edits(edit)
@@ -297,3 +309,6 @@ fn take_nearest_defaults(edits: &mut Vec<Edit>, path: &Path) -> Vec<Path> {
 fn is_default(edit: &Edit) -> bool {
     matches!(edit.mutation, Mutation::PutDefault(_))
 }
+
+/// A form also requires that its document exists, and is not too large.
+const OTHER_REQUIREMENTS: usize = 2;

@@ -3,20 +3,24 @@
 //! A guard compares values, not versions. So it needs no further read, and holds whenever the
 //! program would have computed the same change.
 
+use std::collections::BTreeSet;
+
 use super::Path;
 use super::difference::Difference;
-use super::encode::{Field, Leaf, field_at};
+use super::encode::{Field, Fields, Leaf, Presence, field_at};
 use super::reading::Reading;
 use crate::answers::{FieldState, MapState};
+use crate::field::Arithmetic;
 use wire::{Edit, Kind, Mutation, Requirement, hash_of_value};
 
 impl Difference {
     /// Returns the guards of a save, in which the later assignment wins. But that must not
     /// overwrite a concurrent increment, so the registers around counters must be as they were
-    /// read.
+    /// read. Nor may a save revive an entry.
     pub(crate) fn guards_of_save(&self, edits: &[Edit]) -> Vec<Requirement> {
         self.assigned(edits, Leaf::needs_guard)
             .flat_map(|path| unchanged(&self.stored, &self.before, &path))
+            .chain(self.guards_of_entries(edits))
             .collect()
     }
 
@@ -25,6 +29,7 @@ impl Difference {
     pub(crate) fn is_outdated(&self, edits: &[Edit], now: &MapState) -> bool {
         let fails = |guard: &Requirement| match guard {
             Requirement::Register(path, hash) => hash_at(now, path) != *hash,
+            Requirement::Present(path) => now.at(path, Kind::Map).is_none(),
             _ => false,
         };
         let removes_changed_counter = |edit: &Edit| {
@@ -34,44 +39,105 @@ impl Difference {
     }
 
     /// Returns the guards of a closure, which can run again: for each register that the closure has
-    /// assigned or removed, and for each counter that it has taken to zero.
-    pub(crate) fn guards_of_closure(&self, edits: &[Edit]) -> Vec<Requirement> {
-        let mut guards = Vec::new();
+    /// assigned or removed, for each counter that it has assigned or taken to zero, and for each
+    /// entry that it has written to.
+    pub(crate) fn guards_of_closure(
+        &self,
+        edits: &[Edit],
+        arithmetic: Arithmetic,
+    ) -> Vec<Requirement> {
+        let mut guards = Vec::from_iter(self.guards_of_entries(edits));
+        let mut increments = Vec::new();
         for edit in edits {
             let shown = || self.before.names.spellings.shown_path(&edit.path);
             match edit.mutation {
                 Mutation::Put(_) => guards.extend(unchanged(&self.stored, &self.before, &shown())),
                 Mutation::Delete => guard_registers_in(&self.stored, &edit.path, &mut guards),
-                Mutation::Increment(amount) if amount != 0 => {
-                    guards.extend(self.guards_of_reset(&shown(), amount));
-                }
+                Mutation::Increment(amount) if amount != 0 => increments.push((shown(), amount)),
                 _ => {}
+            }
+        }
+        guards.extend(self.guards_of_counters(&increments, arithmetic));
+        guards
+    }
+
+    /// A counter that is taken to zero must still have the amount that is taken away. The counter
+    /// may have grown, so a reset gets through beside increments.
+    ///
+    /// If `+=` and `-=` do not explain the other changes, the closure has assigned a number. Two
+    /// such differences must not add up, so the changed counters must be as they were read.
+    fn guards_of_counters(
+        &self,
+        increments: &[(Path, i64)],
+        arithmetic: Arithmetic,
+    ) -> Vec<Requirement> {
+        let is_reset = |path: &Path| field_at(&self.after, path) == Some(&Field::Counter(0));
+        let others = increments.iter().filter(|(path, _)| !is_reset(path));
+        let has_assignment = !arithmetic.explains(increments.iter().map(|(_, amount)| *amount))
+            && !arithmetic.explains(others.map(|(_, amount)| *amount));
+        let mut guards = Vec::new();
+        for (shown, amount) in increments {
+            if !has_assignment && !is_reset(shown) {
+                continue;
+            }
+            for path in self.before.names.aliases.paths(shown) {
+                let read = match self.stored.at(&path, Kind::Counter) {
+                    Some(FieldState::Counter(read)) => *read,
+                    _ => 0,
+                };
+                let allowed = match (is_reset(shown), *amount < 0) {
+                    (false, _) => read..=read,
+                    (true, true) => read..=i64::MAX,
+                    (true, false) => i64::MIN..=read,
+                };
+                guards.push(Requirement::Counter(path, allowed));
             }
         }
         guards
     }
 
-    /// If an increment takes its counter to zero, requires that the counter still has the amount
-    /// that is taken away. The counter may have grown, so a reset gets through beside increments.
-    fn guards_of_reset(&self, path: &Path, amount: i64) -> Vec<Requirement> {
-        if field_at(&self.after, path) != Some(&Field::Counter(0)) {
-            return Vec::new();
-        }
-        let guard = |path: Path| {
-            let read = match self.stored.at(&path, Kind::Counter) {
-                Some(FieldState::Counter(read)) => *read,
-                _ => 0,
-            };
-            let allowed = if amount < 0 {
-                read..=i64::MAX
-            } else {
-                i64::MIN..=read
-            };
-            Requirement::Counter(path, allowed)
-        };
-        let paths = self.before.names.aliases.paths(path);
-        paths.into_iter().map(guard).collect()
+    fn guards_of_entries(&self, edits: &[Edit]) -> impl Iterator<Item = Requirement> {
+        let entries = self.written_entries(edits).into_iter();
+        entries.filter_map(|entry| present(&self.stored, &self.before, &entry))
     }
+
+    /// Returns the shown paths of the entries that were read and are written to, and that have
+    /// registers with defaults. After a concurrent removal, such an entry would return with values
+    /// that nobody has written. Other entries, such as counters and sets, merge with a removal.
+    pub(super) fn written_entries(&self, edits: &[Edit]) -> BTreeSet<Path> {
+        let mut entries = BTreeSet::new();
+        for edit in edits {
+            if matches!(edit.mutation, Mutation::Delete | Mutation::Remove(_)) {
+                continue;
+            }
+            let path = self.before.names.spellings.shown_path(&edit.path);
+            let parents = (1..path.len()).map(|depth| &path[..depth]);
+            let written = parents.filter(|parent| {
+                let field = field_at(&self.before.fields, parent);
+                matches!(field, Some(Field::Map(_, Presence::Entry)))
+            });
+            entries.extend(written.map(<[_]>::to_vec));
+        }
+        entries.retain(|entry| {
+            (self.read)(&MapState::with_empty_map(entry)).is_ok_and(|blank| {
+                let defaults = field_at(&blank.fields, entry).and_then(Field::as_map);
+                defaults.is_some_and(has_register)
+            })
+        });
+        entries
+    }
+}
+
+/// Returns the requirement that an entry still exists, if it is in `stored` under any of its names.
+pub(super) fn present(stored: &MapState, reading: &Reading, entry: &Path) -> Option<Requirement> {
+    let mut paths = reading.names.aliases.paths(entry).into_iter();
+    let path = paths.find(|path| stored.at(path, Kind::Map).is_some());
+    path.map(Requirement::Present)
+}
+
+fn has_register(fields: &Fields) -> bool {
+    let is_register = |field: &Field| matches!(field, Field::Register(_));
+    (fields.values()).any(|field| is_register(field) || field.as_map().is_some_and(has_register))
 }
 
 /// Returns the requirements that a register is as in `stored`, under all of its names.

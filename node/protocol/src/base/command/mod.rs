@@ -128,6 +128,8 @@ pub struct Fingerprint {
 pub enum Requirement {
     /// The field does not exist.
     Missing(Path),
+    /// The field exists.
+    Present(Path),
     /// The field does not exist, or is not the key's only content.
     NotAlone(Path),
     /// The field holds only numbers that are far from overflowing.

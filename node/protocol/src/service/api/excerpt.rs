@@ -109,6 +109,7 @@ pub(super) fn requirements(
         }
         Ok(match requirement {
             wire::Requirement::Missing(field) => Requirement::Missing(path(field)?),
+            wire::Requirement::Present(field) => Requirement::Present(path(field)?),
             wire::Requirement::NotAlone(field) => Requirement::NotAlone(path(field)?),
             wire::Requirement::SmallNumber(field) => Requirement::SmallNumber(path(field)?),
             wire::Requirement::Exists => Requirement::Exists,

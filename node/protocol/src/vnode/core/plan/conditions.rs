@@ -95,6 +95,7 @@ impl Planner<'_> {
         let field = |path| target.prefix.field_range(path);
         match requirement {
             Requirement::Missing(path) => Ok(!self.find(&field(path), shows_something)?),
+            Requirement::Present(path) => self.find(&field(path), shows_something),
             Requirement::Exists => {
                 self.find(&target.prefix.field_range(&Path::root()), shows_something)
             }
