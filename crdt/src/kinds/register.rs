@@ -13,7 +13,7 @@
 //! | concurrent | result |
 //! |---|---|
 //! | assign a, assign b | the one with the greater (timestamp, dot); the other is lost, by design |
-//! | assign a, remove | a: a removal removes only what its coordinator had seen |
+//! | assign a, remove | a, unless it has lost against a value that the removal has seen |
 //! | assign a, assign a with one operation id (a retry) | one a, with the smaller dot's timestamp |
 //!
 //! Timestamps come from coordinators and never from clients, so a client with a wrong clock cannot

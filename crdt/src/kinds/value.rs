@@ -18,11 +18,13 @@
 
 use bytes::Bytes;
 
+use crate::context::Context;
 use crate::dot::Dot;
+use crate::dots::DotSet;
 use crate::hlc::Hlc;
-use crate::kinds::register::is_default;
+use crate::kinds::register::{is_default, written_ms};
 use crate::kinds::rules::{Duplicates, RowLayout, Rules};
-use crate::row::Row;
+use crate::row::{Row, Version};
 
 /// No [`Update`](super::rules::Update) writes a value, because the bucket's sibling policy also
 /// decides which versions a put overwrites.
@@ -85,6 +87,30 @@ pub fn latest(row: &Row) -> Option<Sibling> {
         value: version.body.clone(),
     });
     attempts.max_by_key(rank)
+}
+
+/// Returns the versions that were written before an assignment that `seen` covers, and have lost
+/// against it. No reader sees them, so they must go when that assignment is removed.
+///
+/// A retried assignment counts with its earliest attempt, so a late one outdoes no later write.
+#[must_use]
+pub fn outdone(row: &Row, seen: &Context) -> DotSet {
+    let versions = || row.versions().iter();
+    let earliest = |(&dot, version): (&Dot, &Version)| {
+        let attempts = versions().filter(|(_, other)| other.op.is_some() && other.op == version.op);
+        let ranks = attempts.map(|(&dot, attempt)| (attempt.hlc, dot));
+        ranks.fold((version.hlc, dot), Ord::min)
+    };
+    let assigned = versions().filter(|(dot, it)| seen.contains(**dot) && !is_default(it.hlc));
+    let Some((hlc, winner)) = assigned.map(earliest).max() else {
+        return DotSet::default();
+    };
+    let losers = versions().filter(|&(&dot, version)| match is_default(version.hlc) {
+        true => written_ms(version.hlc) <= hlc.milliseconds(),
+        false => (version.hlc, dot) < (hlc, winner),
+    });
+    let dots = losers.map(|(&dot, _)| dot);
+    dots.filter(|&dot| !seen.contains(dot)).collect()
 }
 
 #[cfg(test)]

@@ -441,6 +441,8 @@ pub enum Mutant {
     UnusedLifetimeKept,
     /// A removal succeeds although its context covers only one application of an old write.
     OldContextSparesDuplicate,
+    /// A removal leaves the older values that the removed value of a register has hidden.
+    RemovalUncoversOlderValue,
     /// A share whose lifetime has no row counts as expired when duplicates are cancelled.
     MissingRowTakenForExpired,
     /// The coordinator of a reset leaves it to the other owners to cancel a duplicate increment.

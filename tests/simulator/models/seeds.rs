@@ -92,7 +92,7 @@ const FAILED: &[(World, u64)] = &[
     (World::Duplicates, 29_992_756_846_949),
     // An owner with a part of a batch confirmed its retry.
     (World::Duplicates, 93_108_510_148_105),
-    // The model took a register's value for hidden by a later value that was deleted.
+    // The delete of a register uncovered an older value.
     (World::Duplicates, 93_108_510_147_701),
     // A share came from a long backlog without the event of its duplicate increment.
     (World::Duplicates, 45_607_743_785_649),

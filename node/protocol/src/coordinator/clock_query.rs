@@ -113,7 +113,9 @@ impl ClockQuery {
         let command = &operation.command;
         mutant!(DeleteCoversOnlyRowsHere => if !command.removes_blindly() { return false });
         let mut ranges = command.targets_of_ranges().peekable();
-        if ranges.peek().is_none() && !command.removes_blindly() && !command.needs_recent_state() {
+        let removes =
+            ranges.peek().is_some() || command.removes_blindly() || command.removes_latest();
+        if !removes && !command.needs_recent_state() {
             return false;
         }
         command.can_hear

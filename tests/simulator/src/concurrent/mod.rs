@@ -140,6 +140,9 @@ impl History {
         for call in &self.calls {
             for edit in call.edits.iter().filter(|edit| place_of(edit) == *place) {
                 let mut removed = self.is_removed((call, edit));
+                if self.may_go_with_later_value((call, edit)) {
+                    removed = removed.max(Answer::Perhaps);
+                }
                 if call.is_retried && self.may_stand_for_another(call, edit) {
                     removed = removed.min(Answer::Perhaps);
                 }
@@ -166,13 +169,25 @@ impl History {
         answers.max().unwrap_or(Answer::No)
     }
 
-    /// Returns whether a later assignment hides a change. An assignment replaces only the values at
-    /// its own owner, and hides the others by its time, so only for as long as it is not removed.
+    /// Returns whether a change of a register may have lost against an assignment that was removed.
+    fn may_go_with_later_value(&self, change: Change<'_>) -> bool {
+        let mut others = self.changes_beside(change.0);
+        others.any(|later| {
+            outdoes(later, change) != Answer::No && self.is_removed(later) != Answer::No
+        })
+    }
+
+    /// Returns whether a later assignment hides a change for good. A removal of the assignment
+    /// takes the change too, if its owners certainly have both.
     fn is_outdone(&self, change: Change<'_>) -> bool {
         self.changes_beside(change.0).any(|later| {
+            let may_uncover = |removal: Change<'_>| {
+                let has = |call| removal.0.own_view.includes(call) == Answer::Yes;
+                removes(removal, later) != Answer::No && !(has(change.0) && has(later.0))
+            };
             later.0.has_succeeded
                 && outdoes(later, change) == Answer::Yes
-                && self.is_removed(later) == Answer::No
+                && !self.changes_beside(later.0).any(may_uncover)
         })
     }
 

@@ -274,10 +274,28 @@ impl Simulation {
             && edits.iter().filter(is_of_row).count() == 1
             && !context.is_empty();
         if is_put || is_by_context {
-            context.clone()
+            let mut removable = context.clone();
+            if leaf == Leaf::Register {
+                let outdone = self.written_before(&event.row, context);
+                removable.join(&Context::of(outdone.intersection(by_vnode.dots())));
+            }
+            removable
         } else {
             by_vnode
         }
+    }
+
+    /// Returns the events of a row that are no later than an assignment in a context.
+    fn written_before(&self, row: &RowKey, context: &Context) -> DotSet {
+        let prefix = row.prefix();
+        let events = || {
+            let events = self.ledger.entries_of(&prefix).map(|entry| &entry.event);
+            events.filter(|event| event.row == *row && !is_removal(event))
+        };
+        let seen = events().filter(|event| context.contains(event.dot));
+        let last_ms = seen.map(|event| event.hlc.milliseconds()).max();
+        let earlier = events().filter(|event| Some(event.hlc.milliseconds()) <= last_ms);
+        earlier.map(|event| event.dot).collect()
     }
 
     /// Records an event that no client asked for. A vnode cancelled a duplicate increment, removed

@@ -287,6 +287,17 @@ impl Command {
         })
     }
 
+    /// Returns true if the command removes a row in which the latest write wins, by a context. The
+    /// vnode must first have the earlier writes, which would otherwise appear after the removal.
+    pub(crate) fn removes_latest(&self) -> bool {
+        self.targets.iter().any(|target| {
+            let removes = |edit: &FieldEdit| {
+                matches!(edit.action, Action::Clear(Some(leaf)) if target.shows_latest(leaf))
+            };
+            !target.context.is_empty() && target.edits.iter().any(removes)
+        })
+    }
+
     /// Returns the targets that remove a whole range of rows.
     pub(crate) fn targets_of_ranges(&self) -> impl Iterator<Item = &Target> {
         let has_range =
@@ -395,6 +406,11 @@ impl Target {
     pub(crate) fn put_overwrites(&self, dot: Dot, is_retry: bool) -> bool {
         // Which siblings a retry keeps depends on the size of their bodies.
         !is_retry && (self.siblings == Siblings::Latest || self.context.contains(dot))
+    }
+
+    /// Returns true if readers see only the latest version in the rows of this leaf.
+    pub(crate) fn shows_latest(&self, leaf: Leaf) -> bool {
+        leaf == Leaf::Register || (leaf == Leaf::Value && self.siblings == Siblings::Latest)
     }
 
     /// Returns true if the client sent no context, not even an empty context.

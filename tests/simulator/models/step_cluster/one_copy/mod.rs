@@ -1,6 +1,7 @@
 //! Attempts that nobody waits for, and what callers that take turns see afterwards.
 
 mod old_contexts;
+mod older_values;
 mod overlapping_writes;
 mod pulls;
 mod spent_disks;

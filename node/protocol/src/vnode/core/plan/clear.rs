@@ -13,7 +13,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Seen;
+use super::{Seen, outdone};
 use crate::base::command::{Action, QuorumClocks, Rejected, Target};
 use crate::base::event::{Effect, Event};
 use crate::base::keys::{Bounds, RowKey};
@@ -50,7 +50,7 @@ impl Planner<'_> {
             Some(leaf) if !Action::Clear(Some(leaf)).is_of_range() => {
                 let key = target.prefix.row_at(path, leaf, &[]);
                 let row = self.row(&key)?;
-                let context = self.removal_context(target, &row);
+                let context = self.removal_context(target, &key, &row);
                 self.push(key, row, Body::None, context);
                 Ok(Ok(()))
             }
@@ -106,6 +106,9 @@ impl Planner<'_> {
         }
         if let Err(rejected) = self.check_cleared_rows(target, &step, to)? {
             return Ok(Err(rejected));
+        }
+        if leaf.is_none() && !target.is_blind() {
+            covered.join(&self.outdone_in_range(target, &step, to)?);
         }
         self.write_clear(target, path, leaf, &covered)?;
         if leaf.is_some() {
@@ -222,12 +225,14 @@ impl Planner<'_> {
     }
 
     /// Returns the versions to remove from `row` when its key or field is removed.
-    fn removal_context(&self, target: &Target, row: &Row) -> Context {
+    fn removal_context(&self, target: &Target, key: &RowKey, row: &Row) -> Context {
         if target.is_blind() {
             self.widened(target, &Action::Clear(None), row, versions_of(row))
         } else {
             // The client's context may cover versions that are not here yet.
-            target.context.clone()
+            let mut context = target.context.clone();
+            context.join(&Context::of(outdone::in_row(target, key, row)));
+            context
         }
     }
 
@@ -297,7 +302,7 @@ impl Planner<'_> {
                 context,
             }) => self.push(key, row, Body::Reset(reset), context),
             Some(Edit { body: None, .. }) => {
-                let context = self.removal_context(target, &row);
+                let context = self.removal_context(target, &key, &row);
                 self.push(key, row, Body::None, context);
             }
             None if key.leaf() == Leaf::Share && self.is_lacking_there(&row) => {

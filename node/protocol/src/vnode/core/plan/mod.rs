@@ -17,6 +17,7 @@ mod late_attempts;
 mod lifetimes;
 mod offers;
 mod old_contexts;
+mod outdone;
 mod results;
 mod seen_shares;
 mod siblings;
