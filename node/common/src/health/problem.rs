@@ -210,7 +210,8 @@ impl Problem {
             Self::IdSpaceFills { absent, percent } => id_space_fills(absent.as_deref(), *percent),
             Self::RecoversVotes(vnodes) => format!(
                 "{vnodes} vnodes do not vote on strong keys until they have their data and have \
-                 heard all other owners; other buckets are not affected"
+                 heard all other owners; watches and backups may wait too, but other requests do \
+                 not"
             ),
             Self::LacksVoters(vnodes) => format!(
                 "{vnodes} vnodes refuse strong keys, because most of their owners have lost data \
@@ -296,11 +297,17 @@ impl Problem {
                 "bring that node back; if clients reach it and its peers do not, stop it; only if \
                  it is gone for good, run `starling ring remove NODE --apply`"
             }
-            Self::RecoversVotes(_) => "if an owner is down, start or remove it; otherwise wait",
+            Self::RecoversVotes(_) => {
+                "if its disk is full, free up space; if an owner is down, start or remove it; \
+                 otherwise wait"
+            }
             Self::LacksVoters(_) => {
                 "put the lost disks back, or see `starling ring accept-loss --help`"
             }
-            Self::Damaged(_) => "see its log for what is damaged, and check its disk",
+            Self::Damaged(_) => {
+                "see its log for what is damaged, and check its disk; if the number does not fall \
+                 while all owners are up, the log says how to let the node copy all its data again"
+            }
         };
         advice.to_owned()
     }
