@@ -6,6 +6,7 @@ mod defaults;
 mod doubts;
 mod limits;
 mod races;
+mod restarts;
 mod spellings;
 #[path = "../../../client/examples/tower_sessions/store.rs"]
 mod store;

@@ -445,6 +445,7 @@ impl Coordinator {
                 | PeerReply::Examined(_)
                 | PeerReply::Strong(_)
                 | PeerReply::Surveyed(_)
+                | PeerReply::Consent(_)
                 | PeerReply::Journal(_),
             )
             | None => OperationError::UNREACHABLE,

@@ -8,6 +8,7 @@
 //! | [`repair`] | anti-entropy, scrub, hints, and the vnodes' part in a change of the ring |
 //! | [`rights_queue`] | refused spends that wait for rights from other owners |
 //! | [`strong`] | votes, takeovers, recovery and purge of strong keys |
+//! | [`turns`] | which owner applies the writes that depend on the state of their key |
 //! | [`watches`] | polls that wait or are confirmed; copying journals |
 //! | [`vnode_manager`] | owns this layer's state and lends fields to each part |
 //!
@@ -22,5 +23,6 @@ pub(crate) mod replication;
 pub(crate) mod rights_queue;
 pub mod shards;
 pub mod strong;
+pub(crate) mod turns;
 pub mod vnode_manager;
 pub mod watches;

@@ -1,9 +1,12 @@
 //! Knocks at a peer whose port has refused a client, which may only be behind a firewall.
 //!
-//! When a node dies, all clients ask at once. So they share one knock at that node.
+//! When a node dies, all clients ask at once. So they share one knock at that node. This node
+//! also knocks at each owner that it asks for a turn, because the connection to a killed process
+//! looks alive for seconds.
 
 use super::clients::WaitingClient;
 use super::{Client, Effect, Handled, RequestKind, Server};
+use crate::node::batch::Input;
 use common::time::Time;
 use ring::NodeId;
 use wire::{KnockResult, Response};
@@ -14,14 +17,19 @@ impl<C: Client, P> Server<C, P> {
         for waiter in self.knocks.remove(&peer).unwrap_or_default() {
             self.respond(now, waiter, RequestKind::Cluster, Response::Knocked(result));
         }
+        self.queue(Input::Knocked(peer, result));
     }
 
     pub(super) fn begin_knock(&mut self, peer: NodeId, waiter: WaitingClient<C>) -> Handled {
-        let waiters = self.knocks.entry(peer).or_default();
-        waiters.push(waiter);
-        if waiters.len() == 1 {
+        self.knock(peer).push(waiter);
+        Handled::Task
+    }
+
+    /// Knocks at a peer, unless a knock is under way. Returns the clients that wait for the result.
+    pub(super) fn knock(&mut self, peer: NodeId) -> &mut Vec<WaitingClient<C>> {
+        if !self.knocks.contains_key(&peer) {
             self.emit(Effect::Knock(peer));
         }
-        Handled::Task
+        self.knocks.entry(peer).or_default()
     }
 }

@@ -284,7 +284,8 @@ fn clients_that_ask_at_once_share_one_knock() {
     assert!(case.ask(&knock).is_empty());
     let result = KnockResult::Refused;
     case.server.handle_knock(now().time, PEER, result);
-    let (effects, answer) = (case.effects(), Response::Knocked(result));
+    let (mut effects, answer) = (case.effects(), Response::Knocked(result));
+    assert!(matches!(effects.pop(), Some(Effect::Submit(_))));
     assert_eq!(effects.len(), 2);
     for effect in effects {
         assert!(matches!(effect, Effect::Respond { response, .. } if response == answer));

@@ -56,7 +56,12 @@ impl<C: Client, P> Server<C, P> {
                 tag,
                 request,
                 until,
-            } => self.call_replicas(now, [(to, Caller::Replica(tag))], request, until),
+            } => {
+                if let PeerRequest::Turn(_) = request {
+                    self.knock(to);
+                }
+                self.call_replicas(now, [(to, Caller::Replica(tag))], request, until);
+            }
         }
     }
 
@@ -143,7 +148,7 @@ impl<C: Client, P> Server<C, P> {
         }
     }
 
-    fn queue(&mut self, input: Input) {
+    pub(super) fn queue(&mut self, input: Input) {
         self.emit(Effect::Submit(Queued::small(input)));
     }
 }

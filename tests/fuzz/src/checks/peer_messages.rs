@@ -16,7 +16,7 @@ use protocol::messages::codec::{decode, decode_reply, encode};
 use protocol::messages::{
     Absorb, Again, CompareKeys, CopyJournal, Cursor, EntryRange, Examine, Fingerprint, Grant,
     GroupReply, Kept, KeyGroup, KeyedRow, PageLimit, PeerReply, PeerRequest, Pull, PullKey, Range,
-    ReadRows, Refusal, Relay, Replicate, Selection, StrongCall, StrongCommand, Sync, Vote,
+    ReadRows, Refusal, Relay, Replicate, Selection, StrongCall, StrongCommand, Sync, Turn, Vote,
 };
 use protocol::storage::{Source, Table, decode_keyed};
 use protocol::vnode::{Action, Command, Sending};
@@ -79,9 +79,12 @@ pub fn seeds() -> Vec<Vec<u8>> {
         requests.push(request);
     }
     let [first, second, _] = voters.nodes();
-    let survey = PeerRequest::Survey(voters.vnode());
-    replies.extend(voters.ask(first, second, survey.clone()));
-    requests.push(survey);
+    let vnode = voters.vnode();
+    let turn = PeerRequest::Turn(Turn { vnode, number: 1 });
+    for request in [PeerRequest::Survey(vnode), turn] {
+        replies.extend(voters.ask(first, second, request.clone()));
+        requests.push(request);
+    }
     assert_complete(&requests, &replies);
     let seeds = requests
         .iter()
@@ -109,6 +112,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerRequest::Examine(_)
             | PeerRequest::Strong(..)
             | PeerRequest::Survey(_)
+            | PeerRequest::Turn(_)
             | PeerRequest::Journal(_)
             | PeerRequest::Relay(_)
     );
@@ -125,6 +129,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerReply::Refused(_)
             | PeerReply::Strong(_)
             | PeerReply::Surveyed(_)
+            | PeerReply::Consent(_)
             | PeerReply::Journal(_)
             | PeerReply::Relayed(_)
     );

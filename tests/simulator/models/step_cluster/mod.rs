@@ -32,6 +32,7 @@ mod ring_changes;
 mod sessions;
 mod small_buckets;
 mod syncs;
+mod turns;
 mod wall_clocks;
 mod watches;
 
@@ -60,6 +61,7 @@ fn with_latest_values() -> VnodeManagerConfig {
     config.initial_conditions.policies = std::sync::Arc::new(protocol::vnode::Policies {
         is_ring_paused: false,
         indexes: None,
+        takes_turns: false,
         latest_buckets: [ring::BucketId(1)].into(),
     });
     config

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::calls::CallEvent;
 use super::queue::Instant;
 use super::requests::Caller;
-use super::simulation::Simulation;
+use super::simulation::{Simulation, Step};
 use ring::NodeId;
 use wire::KnockResult;
 use wire::call::{Knock, LONGEST_QUIET, Link, LinkState};
@@ -120,23 +120,42 @@ impl Simulation {
 
     /// Lets a witness knock at the node of a ping.
     fn knock(&mut self, ping: PingEvent, witness: usize) {
-        let is_awake = |index: usize| {
-            let node = &self.nodes[index];
-            node.process.is_some() && node.paused_until <= self.queue.now()
-        };
-        if !is_awake(witness) {
+        if !self.is_awake(witness) {
             return;
         }
-        let here = &self.nodes[ping.node];
-        let (result, took) = if is_awake(ping.node) {
+        let (result, took) = self.result_of_knock(ping.node);
+        let at = self.client_time() + took + Duration::from_micros(self.delay());
+        self.schedule_ping(at, ping, PingStep::IsWitnessed(result));
+    }
+
+    fn is_awake(&self, node: usize) -> bool {
+        let node = &self.nodes[node];
+        node.process.is_some() && node.paused_until <= self.queue.now()
+    }
+
+    /// Returns what a knock at a node finds, and how long that takes.
+    fn result_of_knock(&self, node: usize) -> (KnockResult, Duration) {
+        let here = &self.nodes[node];
+        if self.is_awake(node) {
             (KnockResult::Answered, Duration::ZERO)
         } else if here.process.is_none() && !here.is_unplugged {
             (KnockResult::Refused, PATIENCE_OF_WITNESS)
         } else {
             (KnockResult::Unanswered, PATIENCE_OF_WITNESS)
-        };
-        let at = self.client_time() + took + Duration::from_micros(self.delay());
-        self.schedule_ping(at, ping, PingStep::IsWitnessed(result));
+        }
+    }
+
+    /// Begins a knock that a node makes for itself.
+    pub(super) fn knock_for_node(&mut self, node: usize, peer: NodeId) {
+        let delay = u64::try_from(PATIENCE_OF_WITNESS.as_micros()).unwrap_or(u64::MAX);
+        self.schedule_step(node, delay, Step::EndKnock(peer));
+    }
+
+    pub(super) fn end_knock(&mut self, node: usize, peer: NodeId) {
+        let (result, _) = self.result_of_knock(self.index_of(peer));
+        self.drive(node, |stack, now| {
+            stack.server.handle_knock(now.time, peer, result);
+        });
     }
 
     fn judge_ping(&mut self, ping: PingEvent) {

@@ -203,7 +203,7 @@ impl Simulation {
                 self.observe_started(node);
             }
             Effect::Notice(_) => {}
-            Effect::Knock(_) => unreachable!("`pings.rs` stands in for the sockets of a knock"),
+            Effect::Knock(peer) => self.knock_for_node(node, peer),
             Effect::Forward(_) => unreachable!("it is the first shard"),
         }
     }

@@ -198,6 +198,8 @@ pub(crate) enum Step {
     FinishLayout,
     ApplyPlan(AcceptedHarm),
     EndDrain,
+    /// The end of this node's knock at a peer.
+    EndKnock(NodeId),
     PauseRing,
     Exit,
 }
@@ -474,6 +476,7 @@ impl Simulation {
             Step::FinishLayout => self.finish_layout(node),
             Step::ApplyPlan(accepted) => self.apply_plan(node, accepted),
             Step::PauseRing => self.pause_ring(node),
+            Step::EndKnock(peer) => self.end_knock(node, peer),
             Step::Exit => self.exit(node),
             Step::EndDrain => self.set_drained(node, false),
         }

@@ -69,6 +69,7 @@ impl fmt::Display for RequestSummary<'_> {
             }
             PeerRequest::CompareKeys(keys) => write!(f, "{} groups of keys", keys.groups.len()),
             PeerRequest::Survey(vnode) => write!(f, "survey of {:?}", vnode.partition),
+            PeerRequest::Turn(turn) => write!(f, "{turn:?}"),
             PeerRequest::Journal(copy) => write!(f, "{copy:?}"),
             PeerRequest::Examine(examine) => {
                 let ranges = examine.bounds.len().saturating_sub(1);
@@ -120,6 +121,7 @@ impl fmt::Display for ReplySummary<'_> {
             PeerReply::Relayed(acked) => write!(f, "relayed, acked by {acked:?}"),
             PeerReply::KeysCompared(groups) => write!(f, "{} compared groups", groups.len()),
             PeerReply::Surveyed(holdings) => write!(f, "{holdings:?}"),
+            PeerReply::Consent(clock) => write!(f, "consent at {clock:?}"),
             PeerReply::Journal(rows) => write!(f, "journal of {:?}", rows.events),
             PeerReply::Refused(refusal) => write!(f, "refused: {refusal:?}"),
         }

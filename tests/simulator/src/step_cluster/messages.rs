@@ -13,7 +13,7 @@ use protocol::vnode::Limits;
 use protocol::vnode_manager::{Input, Output};
 use ring::NodeId;
 use store::Engine;
-use wire::Durability;
+use wire::{Durability, KnockResult};
 
 /// A node that waits for a reply, and the machine on that node that made the call.
 pub(super) type StepPeer = (NodeId, Caller);
@@ -39,7 +39,7 @@ impl StepCluster {
         self.commit_all(waiting);
     }
 
-    fn commit_all(&mut self, mut waiting: Inputs) -> Vec<Output> {
+    pub(super) fn commit_all(&mut self, mut waiting: Inputs) -> Vec<Output> {
         let mut mine = Vec::new();
         while let Some((at, input)) = waiting.pop_front() {
             let outputs = self.commit(at, input);
@@ -129,6 +129,17 @@ impl StepCluster {
                     self.carry_out_effects(to, waiting);
                 }
                 Effect::Respond { to, response, .. } => self.answer(to, response),
+                Effect::Knock(peer) => {
+                    let result = if self.killed.contains(&peer) {
+                        KnockResult::Refused
+                    } else if self.reaches(at, peer) && !self.unresponsive.contains(&peer) {
+                        KnockResult::Answered
+                    } else {
+                        KnockResult::Unanswered
+                    };
+                    let server = &mut self.node_mut(at).server;
+                    server.handle_knock(now.time, peer, result);
+                }
                 Effect::Notice(_) => {}
                 other => panic!("{other:?} needs a control machine"),
             }

@@ -68,6 +68,8 @@ pub struct StepCluster {
     cuts: BTreeSet<(NodeId, NodeId)>,
     /// Nodes that answer nothing although their connections are up.
     unresponsive: BTreeSet<NodeId>,
+    /// Those of them whose ports are closed.
+    killed: BTreeSet<NodeId>,
     /// Milliseconds since the cluster was created.
     ms: u64,
     /// How far the wall clock of each node is ahead, in milliseconds.
@@ -186,6 +188,7 @@ impl StepCluster {
             disconnected: BTreeSet::new(),
             cuts: BTreeSet::new(),
             unresponsive: BTreeSet::new(),
+            killed: BTreeSet::new(),
             ms: 0,
             clock_offsets: BTreeMap::new(),
             sequence: 0,
@@ -428,9 +431,22 @@ impl StepCluster {
         self.unresponsive.insert(node);
     }
 
+    /// Like [`StepCluster::freeze`], but a knock finds the node's port closed.
+    pub fn kill(&mut self, node: NodeId) {
+        self.freeze(node);
+        self.killed.insert(node);
+    }
+
+    /// Keeps the calls of one node from reaching another, as while a connection is being made.
+    pub fn cut_calls(&mut self, from: NodeId, to: NodeId) {
+        self.cuts.insert((from, to));
+        self.update_reachability();
+    }
+
     /// Heals all disconnections and makes all nodes answer again.
     pub fn heal(&mut self) {
         self.unresponsive.clear();
+        self.killed.clear();
         self.disconnected.clear();
         self.cuts.clear();
         self.update_reachability();

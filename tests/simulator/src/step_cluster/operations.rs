@@ -45,9 +45,26 @@ impl StepCluster {
         command: Command,
         stands_in: bool,
     ) -> Result<Written, WriteError> {
+        let write = self.input_of(command, stands_in);
+        let mut written = results_of(self.handle(node, write));
+        written.next().expect("every write is answered")
+    }
+
+    /// Hands writes to the replicas of owners, before any message is delivered. Returns the results
+    /// that need no time to pass, in the order in which they arise.
+    pub fn write_at_once(
+        &mut self,
+        writes: impl IntoIterator<Item = (NodeId, Command)>,
+    ) -> Vec<Result<Written, WriteError>> {
+        let input = |(node, command)| (node, self.input_of(command, false));
+        let inputs = writes.into_iter().map(input).collect();
+        results_of(self.commit_all(inputs)).collect()
+    }
+
+    fn input_of(&self, command: Command, stands_in: bool) -> Input {
         let row = command.targets[0].prefix.row(Leaf::Value, &[]);
         let (_, partition) = row.vnode(self.bits).expect("the key has a token");
-        let write = Input::Write {
+        Input::Write {
             ticket: command.operation.sequence,
             vnode: VnodeId {
                 n: self.n,
@@ -57,13 +74,7 @@ impl StepCluster {
             durability: Durability::Synced,
             stands_in,
             until: Time::NEVER,
-        };
-        let outputs = self.handle(node, write).into_iter();
-        let mut written = outputs.filter_map(|output| match output {
-            Output::Written { result, .. } => Some(result),
-            _ => None,
-        });
-        written.next().expect("every write is answered")
+        }
     }
 
     /// Writes at the replica of an owner and returns the message for the other owners.
@@ -318,6 +329,13 @@ impl StepCluster {
     pub fn prefix(&self, key: &str) -> KeyPrefix {
         prefix(self.n, key)
     }
+}
+
+fn results_of(outputs: Vec<Output>) -> impl Iterator<Item = Result<Written, WriteError>> {
+    outputs.into_iter().filter_map(|output| match output {
+        Output::Written { result, .. } => Some(result),
+        _ => None,
+    })
 }
 
 fn prefix(n: ReplicaCount, key: &str) -> KeyPrefix {

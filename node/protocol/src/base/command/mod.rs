@@ -279,6 +279,17 @@ impl Command {
         self.read_back.is_some() || self.targets.iter().any(of_target)
     }
 
+    /// Returns true if only one owner at a time may apply such commands: those with a condition,
+    /// those that return their result, and deletes of maps, whose updates require that they exist.
+    pub(crate) fn needs_turn(&self) -> bool {
+        let deletes_map = |target: &Target| {
+            matches!(&target.edits[..], [FieldEdit { path, action: Action::Clear(None) }]
+                if path.names().is_empty())
+        };
+        let mut targets = self.targets.iter();
+        self.read_back.is_some() || targets.any(|it| it.has_condition() || deletes_map(it))
+    }
+
     /// Returns true if any edit removes the owners' current versions, regardless of a context.
     pub(crate) fn removes_blindly(&self) -> bool {
         self.targets.iter().any(|target| {

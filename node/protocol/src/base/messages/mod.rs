@@ -20,6 +20,7 @@
 //! | [`StrongCall`] | [`PeerReply::Strong`] | strong keys: surveys, votes, forwarded commands |
 //! | [`CopyJournal`] | [`PeerReply::Journal`] | watches: which rows events have changed |
 //! | [`PeerRequest::Survey`] | [`PeerReply::Surveyed`] | folds: the state of a node's vnode |
+//! | [`Turn`] | [`PeerReply::Consent`] | conditional writes: asks for the turn to apply them |
 
 pub mod codec;
 mod comparison;
@@ -108,6 +109,8 @@ pub enum PeerRequest {
     SyncRun(Sync, u32),
     /// Compares keys that the sender has read. The server answers without its vnode managers.
     CompareKeys(CompareKeys),
+    /// Asks for the turn in a vnode. Needs format 9.
+    Turn(Turn),
 }
 
 impl PeerRequest {
@@ -157,6 +160,8 @@ pub enum PeerReply {
     AckedExcept(#[serde(with = "encoded")] DotSet),
     /// Answers [`PeerRequest::CompareKeys`], with the number of each group.
     KeysCompared(Vec<(usize, GroupReply)>),
+    /// Answers [`PeerRequest::Turn`], with the clock after the last write of the sender's turn.
+    Consent(#[serde(with = "encoded")] Clock),
 }
 
 impl PeerReply {
@@ -256,6 +261,15 @@ pub struct Grant {
     pub prefix: KeyPrefix,
     /// How much the sender lacks.
     pub lacking: u64,
+}
+
+/// Asks an owner to apply no write that depends on the state of its key, until that owner has asked
+/// for the turn itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Turn {
+    pub vnode: VnodeId,
+    /// Of two owners that ask at once, the one with the lower number goes first.
+    pub number: u64,
 }
 
 /// Rows in the sender's stored state, with their events.

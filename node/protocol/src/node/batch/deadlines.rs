@@ -36,6 +36,7 @@ impl Input {
             | Self::Scrub
             | Self::Unreadable(_)
             | Self::Served(_)
+            | Self::Knocked(..)
             | Self::Tick
             | Self::Phase(_)
             | Self::TransferLimit(_)
@@ -90,6 +91,7 @@ impl Input {
             | Self::Scrub
             | Self::Unreadable(_)
             | Self::Served(_)
+            | Self::Knocked(..)
             | Self::Tick
             | Self::Phase(_)
             | Self::TransferLimit(_)
@@ -120,6 +122,7 @@ fn serves_only_its_sender(request: &PeerRequest) -> bool {
         | PeerRequest::PullKey(_)
         | PeerRequest::SyncRun(..)
         | PeerRequest::Survey(_)
+        | PeerRequest::Turn(_)
         | PeerRequest::CompareKeys(_)
         | PeerRequest::Journal(_)
         | PeerRequest::Examine(_) => true,

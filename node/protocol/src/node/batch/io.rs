@@ -17,7 +17,7 @@ use common::time::Time;
 use crdt::dots::DotSet;
 use ring::change::Phase;
 use ring::{NodeId, ReplicaCount, Ring, VnodeId};
-use wire::{CandidatePage, Durability, StrongResponse};
+use wire::{CandidatePage, Durability, KnockResult, StrongResponse};
 
 /// A request, reply or notification for the vnode manager.
 #[derive(Debug, Clone)]
@@ -103,6 +103,8 @@ pub enum Input {
     Unreadable(VnodeId),
     /// Client reads bypassed the vnode manager at this time. Used to pace background work.
     Served(Time),
+    /// The result of a knock at a peer.
+    Knocked(NodeId, KnockResult),
     /// The timer from [`VnodeManager::poll_timeout`] has expired.
     ///
     /// [`VnodeManager::poll_timeout`]: crate::node::vnode_manager::VnodeManager::poll_timeout

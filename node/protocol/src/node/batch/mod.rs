@@ -13,7 +13,7 @@ use crate::mutants::mutant;
 pub(crate) use acks::Ack;
 use common::time::Moment;
 pub use io::{Commit, Held, Input, Output, StrongScope, WriteError};
-pub(crate) use pending::Pending;
+pub(crate) use pending::{ClientWrite, Pending};
 pub(crate) use read_ahead::rows_of_page;
 use ring::VnodeId;
 use wire::Durability;

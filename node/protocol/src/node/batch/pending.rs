@@ -1,9 +1,22 @@
 //! The requests that wait for the current batch, and their answers if the batch fails.
 
+use crate::base::command::Command;
 use crate::base::messages::{PeerReply, Refusal, StrongError, StrongFailure};
 use crate::node::batch::{Held, Input, Output, WriteError};
+use common::time::Time;
 use crdt::dots::DotSet;
 use ring::NodeId;
+use wire::Durability;
+
+/// A client's write that may have to wait for a later batch.
+#[derive(Debug)]
+pub(crate) struct ClientWrite {
+    pub(crate) ticket: u64,
+    pub(crate) command: Command,
+    pub(crate) durability: Durability,
+    /// Nobody waits for the answer after this time.
+    pub(crate) until: Time,
+}
 
 /// A request that is answered when the current batch is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +56,7 @@ impl Pending {
             | Input::Scrub
             | Input::Unreadable(_)
             | Input::Served(_)
+            | Input::Knocked(..)
             | Input::Tick
             | Input::Phase(_)
             | Input::TransferLimit(_)

@@ -367,6 +367,8 @@ pub(crate) enum Purpose {
     Journal(Box<CopyJournal>),
     /// To learn a node's holdings of a vnode, for the survey that began at this time.
     Survey(VnodeId, Time),
+    /// To get the turn in a vnode, or to pull the events of the owner that had it.
+    Turn(VnodeId),
 }
 
 /// The purpose of a call about strong keys.
@@ -417,6 +419,7 @@ impl Purpose {
             | Self::Confirm(_)
             | Self::ClockQuery(_)
             | Self::Survey(..)
+            | Self::Turn(_)
             | Self::Journal(_) => false,
         }
     }

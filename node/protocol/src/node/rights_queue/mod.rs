@@ -17,14 +17,13 @@ use std::time::Duration;
 
 use crate::base::messages::{Grant, PeerReply, Refusal};
 use crate::base::storage::SourceError;
-use crate::node::batch::{Batch, Output, Pending, WriteError};
+use crate::node::batch::{Batch, ClientWrite, Output, Pending, WriteError};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{Peers, Replication, Stamps, VnodeManagerConfig, log_rights};
 use crate::vnode::core::{Command, Rejected, Vnode, Written};
 use common::time::Time;
 use ring::{NodeId, VnodeId};
 use search::{Counter, Searches};
-use wire::Durability;
 
 /// The requests that wait for rights, and the searches on their behalf.
 #[derive(Debug, Default)]
@@ -45,23 +44,13 @@ struct RightsRequest {
 #[derive(Debug)]
 enum Work {
     /// A client's write.
-    Spend(Spend),
+    Spend(ClientWrite),
     /// Rights for another owner, which made this call.
     Grant {
         from: NodeId,
         call: u64,
         grant: Grant,
     },
-}
-
-/// A client's write that spends from a bounded counter.
-#[derive(Debug)]
-pub(crate) struct Spend {
-    pub(crate) ticket: u64,
-    pub(crate) command: Command,
-    pub(crate) durability: Durability,
-    /// Nobody waits for the answer after this time.
-    pub(crate) until: Time,
 }
 
 #[derive(Debug)]
@@ -173,7 +162,7 @@ impl RightsHandler<'_> {
     pub(crate) fn handle_refused_spend(
         &mut self,
         id: VnodeId,
-        spend: Spend,
+        spend: ClientWrite,
         refusal: Rejected,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
@@ -308,7 +297,7 @@ impl RightsHandler<'_> {
     fn answer_spend(
         &mut self,
         id: VnodeId,
-        spend: &Spend,
+        spend: &ClientWrite,
         mut result: Result<Written, WriteError>,
         deadline: Time,
         batch: &mut Batch<'_>,

@@ -83,6 +83,7 @@ impl Dispatcher {
             }
             Input::Scrub
             | Input::Served(_)
+            | Input::Knocked(..)
             | Input::Tick
             | Input::Dropped(_)
             | Input::DiskWasLost
@@ -238,6 +239,7 @@ fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
         PeerRequest::Again(again) => again.vnode,
         PeerRequest::Keep(kept) => kept.vnode(),
         PeerRequest::Grant(grant) => grant.vnode,
+        PeerRequest::Turn(turn) => turn.vnode,
         PeerRequest::Absorb(absorb) => absorb.vnode,
         PeerRequest::Read(read) => read.vnode,
         PeerRequest::Repair { vnode, .. }

@@ -7,6 +7,7 @@ use crate::node::repair::surveys::Surveyor;
 use crate::node::replication::Replication;
 use crate::node::rights_queue::RightsHandler;
 use crate::node::strong::StrongHandler;
+use crate::node::turns::TurnHandler;
 use crate::node::vnode_manager::VnodeManager;
 use crate::node::watches::WatchHandler;
 
@@ -80,6 +81,19 @@ impl VnodeManager {
     pub(super) fn watches(&mut self) -> WatchHandler<'_> {
         WatchHandler {
             watches: &mut self.watches,
+            pending: &mut self.pending,
+            replication: Replication {
+                config: &self.config,
+                hlc: &mut self.hlc,
+                vnodes: &mut self.vnodes,
+                peers: &mut self.peers,
+            },
+        }
+    }
+
+    pub(super) fn turns(&mut self) -> TurnHandler<'_> {
+        TurnHandler {
+            turns: &mut self.turns,
             pending: &mut self.pending,
             replication: Replication {
                 config: &self.config,

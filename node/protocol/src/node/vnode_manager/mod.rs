@@ -25,12 +25,12 @@ mod wrong;
 
 use std::collections::BTreeSet;
 
-use crate::base::command::{Command, Rejected};
+use crate::base::command::Rejected;
 use crate::base::disk_space::{REPORT_LASTS, Room};
 use crate::base::messages::Refusal;
 use crate::base::storage::{Source, SourceError};
 use crate::mutants::mutant;
-use crate::node::batch::{Batch, Pending};
+use crate::node::batch::{Batch, ClientWrite, Pending};
 use crate::node::lifecycle::Vnodes;
 use crate::node::repair::anti_entropy::Pulls;
 use crate::node::repair::hints::Hints;
@@ -38,16 +38,16 @@ use crate::node::repair::ring_change::RingWork;
 use crate::node::repair::scrub::Scrub;
 use crate::node::repair::surveys::Surveys;
 use crate::node::replication::{Pace, Peers, Stamps};
-use crate::node::rights_queue::{RightsQueue, Spend};
+use crate::node::rights_queue::RightsQueue;
 use crate::node::shards::Shard;
 use crate::node::strong::StrongKeys;
+use crate::node::turns::Turns;
 use crate::node::watches::Watches;
 use crate::vnode::retries::FinishedReports;
 use common::time::{Moment, Time};
 use housekeeping::Housekeeping;
 use ring::{NodeId, ReplicaCount, Ring, VnodeId};
 use syncs::Syncs;
-use wire::Durability;
 
 pub use crate::base::certainty::Certainty;
 pub use crate::base::storage::ReadAhead;
@@ -76,6 +76,7 @@ pub struct VnodeManager {
     hints: Hints,
     /// Requests that wait for rights of bounded counters.
     rights_queue: RightsQueue,
+    turns: Turns,
     strong: StrongKeys,
     watches: Watches,
     /// Requests that wait for the current batch.
@@ -133,6 +134,7 @@ impl VnodeManager {
             scrub: Scrub::default(),
             surveys: Surveys::default(),
             rights_queue: RightsQueue::default(),
+            turns: Turns::default(),
             strong: StrongKeys::default(),
             watches: Watches::default(),
             ring_work: RingWork::default(),
@@ -210,6 +212,7 @@ impl VnodeManager {
         self.peers.forwarded.clear();
         let mut pending = std::mem::take(&mut self.pending);
         self.rights_queue.give_up(&mut pending);
+        self.turns.give_up(&mut pending);
         self.strong.give_up(&mut pending);
         self.watches.give_up(&mut pending);
         self.pulls.give_up(&mut pending);
@@ -254,6 +257,7 @@ impl VnodeManager {
         if self.pending.is_empty() {
             self.vnodes.retry_drop(batch);
         }
+        self.take_turns(batch)?;
         self.rights().retry(batch)?;
         self.strong().drive(batch)?;
         // Polls scan by the index, and write only to the reserved bucket, which is not indexed.
@@ -286,7 +290,14 @@ impl VnodeManager {
                 until,
             } => {
                 if !stands_in {
-                    return self.handle_write(ticket, vnode, command, durability, until, batch);
+                    let write = ClientWrite {
+                        ticket,
+                        command,
+                        durability,
+                        until,
+                    };
+                    let write = self.turns().admit(vnode, write, batch);
+                    return write.map_or(Ok(()), |write| self.handle_write(vnode, write, batch));
                 }
                 let result = self.stand_in().write(vnode, &command, durability, batch)?;
                 batch.answer_write(ticket, result, (vnode, durability));
@@ -328,6 +339,10 @@ impl VnodeManager {
             }
             Input::Unreadable(id) => self.vnodes.suspect(id),
             Input::Served(at) => self.pace.handle_client(at),
+            Input::Knocked(peer, result) => {
+                let presence = &mut self.turns.presence;
+                presence.handle_knock(peer, result, batch.now.time);
+            }
             Input::Tick => self.handle_tick(batch)?,
             Input::Phase(_)
             | Input::TransferLimit(_)
@@ -374,37 +389,47 @@ impl VnodeManager {
         }
     }
 
+    /// Applies the writes whose turn has come, and then passes the turn to the owners that wait.
+    fn take_turns(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        for id in self.turns.waiting_vnodes() {
+            let Some(round) = self.turns().advance(id, batch) else {
+                continue;
+            };
+            for write in round.writes {
+                self.handle_write(id, write, batch)?;
+            }
+            for (to, call) in round.rivals {
+                let reply = self.turns().consent(id, to, batch.now.time);
+                batch.outputs.push(Output::Answer { to, call, reply });
+            }
+        }
+        Ok(())
+    }
+
     /// Applies and answers a client's write, unless the write first needs rights or a clock query.
     fn handle_write(
         &mut self,
-        ticket: u64,
         id: VnodeId,
-        mut command: Command,
-        durability: Durability,
-        until: Time,
+        mut write: ClientWrite,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
+        let (ticket, durability) = (write.ticket, write.durability);
+        let command = &mut write.command;
         command.note_start(batch.now.time);
         if let Some(report) = command.finished {
             self.reports
                 .handle_report(command.operation, report, batch.now.time);
         }
-        let mut result = self.replication().write(id, &command, durability, batch)?;
+        let mut result = self.replication().write(id, command, durability, batch)?;
         if let Some(rows) = result.as_mut().ok().and_then(|it| it.rows.as_mut()) {
             rows.missing_causes = self.obtainable_causes(id);
         }
         if let Err(WriteError::Rejected(refusal @ Rejected::Insufficient { .. })) = result {
-            let spend = Spend {
-                ticket,
-                command,
-                durability,
-                until,
-            };
             let mut rights = self.rights();
-            return rights.handle_refused_spend(id, spend, refusal, batch);
+            return rights.handle_refused_spend(id, write, refusal, batch);
         }
         if let Err(WriteError::Rejected(Rejected::Unheard)) = result {
-            let command = Box::new(command);
+            let command = Box::new(write.command);
             batch.outputs.push(Output::Unheard { ticket, command });
         } else {
             batch.answer_write(ticket, result, (id, durability));
@@ -456,6 +481,7 @@ impl VnodeManager {
         }
         self.peers.set(&peers, batch.now.time);
         self.surveys.give_up();
+        self.turns.handle_topology(&peers, batch.now.time);
         self.hlc.expect_peers(&peers);
         self.vnodes.conditions.certainty = self.hlc.certainty();
         self.strong().handle_topology(batch);

@@ -21,6 +21,7 @@ impl VnodeManager {
     ) -> Result<(), SourceError> {
         if reply.is_some() {
             self.peers.handle_contact(from, batch.now.time);
+            self.turns.presence.handle_heard(from, batch.now.time);
         }
         let Some(call) = self.peers.end_call(tag) else {
             return Ok(());
@@ -56,6 +57,8 @@ impl VnodeManager {
         } else if let Purpose::Survey(id, begun) = call.purpose {
             self.surveys.handle_reply(id, begun, from, reply);
             return Ok(());
+        } else if let Purpose::Turn(id) = call.purpose {
+            return self.turns().handle_reply(id, (tag, &call), reply, batch);
         }
         self.handle_reply_of_vnode(from, &call, reply, batch)
     }
@@ -110,6 +113,7 @@ impl VnodeManager {
                 | Purpose::Confirm(_)
                 | Purpose::ClockQuery(_)
                 | Purpose::Survey(..)
+                | Purpose::Turn(_)
                 | Purpose::Journal(_),
                 _,
             ) => {
@@ -173,6 +177,7 @@ impl VnodeManager {
             | Purpose::Confirm(_)
             | Purpose::ClockQuery(_)
             | Purpose::Survey(..)
+            | Purpose::Turn(_)
             | Purpose::Journal(_) => {}
         }
     }

@@ -23,6 +23,7 @@ impl VnodeManager {
         request: PeerRequest,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
+        self.turns.presence.handle_heard(from, batch.now.time);
         let asked = self.asked_durability(&request);
         match (self.answer(from, call, request, batch)?, asked) {
             (Some(reply), Some(asked)) => batch.answer((from, call), reply, asked),
@@ -74,6 +75,7 @@ impl VnodeManager {
             | PeerRequest::SyncRun(..)
             | PeerRequest::Journal(_)
             | PeerRequest::Survey(_)
+            | PeerRequest::Turn(_)
             | PeerRequest::CompareKeys(_)
             | PeerRequest::Examine(_) => None,
         }
@@ -112,6 +114,10 @@ impl VnodeManager {
                 return self
                     .strong()
                     .handle_request(from, call, id, *request, batch);
+            }
+            PeerRequest::Turn(turn) => {
+                let now = batch.now.time;
+                return Ok(self.turns().handle_request((from, call), turn, now));
             }
             PeerRequest::Relay(relay) => {
                 return self.replication().relay(from, call, *relay, batch);

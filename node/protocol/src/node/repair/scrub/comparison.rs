@@ -138,6 +138,7 @@ impl Question {
                     | PeerReply::Examined(_)
                     | PeerReply::Strong(_)
                     | PeerReply::Surveyed(_)
+                    | PeerReply::Consent(_)
                     | PeerReply::KeysCompared(_)
                     | PeerReply::Journal(_)
                     | PeerReply::Relayed(_)
