@@ -59,6 +59,8 @@ pub(crate) struct Attempt {
     pub(crate) revoked: u64,
     /// The events that the attempt created, or that already existed for the operation.
     pub(crate) dots: Vec<Dot>,
+    /// Other owners have reported events that the coordinator lacked when the write arrived.
+    pub(crate) lacks_events: bool,
 }
 
 impl Client {
@@ -203,6 +205,7 @@ impl Simulation {
             revoked: self.ledger.revoked(),
             until: self.nodes[node].virtual_time(deadline),
             dots: Vec::new(),
+            lacks_events: false,
         });
         self.attempts
             .extend(attempt.map(|attempt| (ticket, attempt)));

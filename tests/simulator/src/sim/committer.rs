@@ -76,7 +76,7 @@ impl Simulation {
             .add("the committer left an input waiting", is_overtaking.into());
         let known = self.known_operations(node, &inputs);
         self.measure_disk(node);
-        let behind = self.writes_that_lack_events(node, &inputs);
+        self.note_lacking_events(node, &inputs);
         let here = &mut self.nodes[node];
         here.batch_wall_ahead = here.wall_ahead;
         let Some(process) = &mut here.process else {
@@ -113,7 +113,7 @@ impl Simulation {
         self.record_wrong_times(node, recorded);
         self.observe_writes(node, &outputs, &known);
         self.observe_deadlines(node, &outputs);
-        self.observe_space(node, &outputs, &behind);
+        self.observe_space(node, &outputs);
         self.trigger_by_batch(node, &outputs, &events);
         let batch = changes;
         let in_flight = InFlight {

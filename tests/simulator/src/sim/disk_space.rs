@@ -65,11 +65,11 @@ impl Simulation {
         }
     }
 
-    /// Returns the tickets of the writes for which other owners reported events that the node
-    /// lacks.
-    pub(crate) fn writes_that_lack_events(&self, node: usize, inputs: &[Input]) -> Vec<u64> {
+    /// Marks the writes for which other owners reported events that the node lacks. A write that
+    /// waits for its turn is answered by a later batch.
+    pub(crate) fn note_lacking_events(&mut self, node: usize, inputs: &[Input]) {
         let Some(process) = &self.nodes[node].process else {
-            return Vec::new();
+            return;
         };
         let lacks_events = |input: &Input| {
             let Input::Write {
@@ -85,11 +85,15 @@ impl Simulation {
             let clock = process.manager.vnode(*vnode)?.clock();
             (!clock.dots().covers(heard)).then_some(*ticket)
         };
-        inputs.iter().filter_map(lacks_events).collect()
+        for ticket in inputs.iter().filter_map(lacks_events) {
+            if let Some(attempt) = self.attempts.get_mut(&ticket) {
+                attempt.lacks_events = true;
+            }
+        }
     }
 
     /// Checks the writes of clients that a batch has accepted against the free space.
-    pub(crate) fn observe_space(&mut self, node: usize, outputs: &[Output], behind: &[u64]) {
+    pub(crate) fn observe_space(&mut self, node: usize, outputs: &[Output]) {
         for output in outputs {
             let Output::Written { ticket, result } = output else {
                 continue;
@@ -114,7 +118,7 @@ impl Simulation {
                     .clone()
                     .any(|action| matches!(action, Action::Put(_))),
                 only_deletes: actions.all(|action| matches!(action, Action::Clear(_))),
-                is_behind: behind.contains(ticket),
+                is_behind: attempt.lacks_events,
                 is_applied,
                 is_refused,
             };
