@@ -42,8 +42,11 @@ async fn a_key_that_is_revoked_under_load_stops_working_and_no_other_does() -> a
             .filter(|output| output.code != 3)
     });
     revoked.await?.expect(0, &["the key of client/shop"])?;
+    // QUIC does not promise to deliver the reason of a close. A new connection is always told.
     let closed = tokio::time::timeout(PATIENCE, idle.connection.closed()).await?;
-    ensure!(closed.to_string().contains("was revoked"), "{closed}");
+    let reasons = ["was revoked", "had dropped the connection"];
+    let closed = closed.to_string();
+    ensure!(reasons.iter().any(|why| closed.contains(why)), "{closed}");
     let stopped = denial(tokio::time::timeout(PATIENCE, thief.task).await??)?;
     ensure!(stopped.to_string().contains("revoked"), "{stopped}");
     let stolen = admin.bucket("hits").counter("thief").read().r(3).await?;
