@@ -159,10 +159,16 @@ impl ClientCore {
         if map.bucket(name).is_some() {
             return;
         }
-        let mut nodes: Vec<NodeId> = map.nodes().map(|info| info.node).collect();
-        nodes.retain(|&node| !self.is_in_trouble(node));
-        fastrand::shuffle(&mut nodes);
+        let mut all: Vec<NodeId> = map.nodes().map(|info| info.node).collect();
+        fastrand::shuffle(&mut all);
+        let (troubled, mut nodes): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|&node| self.is_in_trouble(node));
+        let lacks_majority = nodes.len() <= troubled.len();
         nodes.truncate(NODES_ASKED_FOR_BUCKET);
+        // A seed that is cut off reports the majority as unreachable, and only that has the bucket.
+        if lacks_majority {
+            nodes.extend(troubled.into_iter().take(NODES_ASKED_FOR_BUCKET));
+        }
         let (map, request) = (
             &map,
             &Request::ShowBucket {

@@ -195,7 +195,7 @@ impl FakeCluster {
     }
 }
 
-fn bucket(name: &str, kind: Kind) -> Bucket {
+pub(crate) fn bucket(name: &str, kind: Kind) -> Bucket {
     let name = name.to_owned();
     let durability = Durability::Wal;
     Bucket {

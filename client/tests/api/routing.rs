@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::api::fake::{Action, FakeCluster, FakeNode, failed, layout, read, roles, written};
+use crate::api::fake::{
+    Action, FakeCluster, FakeNode, bucket, failed, layout, read, roles, written,
+};
 use ring::{NodeId, NodeState};
-use starling::wire::{FailureKind, Request, State};
+use starling::wire::{BucketDetails, FailureKind, Request, Response, State};
 use starling::{ErrorKind, Kind, Outcome, Profile};
 
 fn cluster(nodes: u64) -> FakeCluster {
@@ -228,6 +230,25 @@ async fn a_new_client_learns_which_nodes_are_down() {
 }
 
 #[tokio::test]
+async fn a_bucket_is_sought_at_the_nodes_that_a_cut_off_seed_cannot_reach() {
+    let fake = FakeCluster::start(3, |node, _| match node {
+        NodeId(1) => failed(FailureKind::UnknownBucket, Outcome::NotApplied),
+        _ => Action::Reply(Response::BucketDetails(BucketDetails {
+            properties: bucket("new", Kind::Set),
+            ttl: None,
+            since_ms: 0,
+            max_size: None,
+            used_size: None,
+        })),
+    });
+    for node in &fake.nodes {
+        node.set_unreachable(&[NodeId(2), NodeId(3)]);
+    }
+    let found = fake.client().await.find_bucket("new").await.unwrap();
+    assert_eq!(found.map(|bucket| bucket.kind), Some(Kind::Set));
+}
+
+#[tokio::test]
 async fn a_node_that_failed_is_asked_again_after_a_successful_probe() {
     let fake = cluster(3);
     let client = fake.client().await;
@@ -254,7 +275,7 @@ async fn the_client_waits_until_the_nodes_know_a_new_bucket() {
         let mut refusals = 2;
         node.respond(move |request| match (request, refusals) {
             (Request::CreateBucket(bucket), _) => {
-                Action::Reply(wire::Response::Bucket(starling::BucketProperties {
+                Action::Reply(Response::Bucket(starling::BucketProperties {
                     name: bucket.name.clone(),
                     kind: bucket.kind,
                     n: bucket.n,

@@ -6,7 +6,7 @@ use tokio::runtime::Builder;
 
 use crate::chaos::{access, is_inside};
 use starling::Kind;
-use starling_tests::cluster::starling;
+use starling_tests::cluster::{starling, timeout_variable};
 use starling_tests::netns::{Endpoint, Links, Network};
 
 #[test]
@@ -45,6 +45,7 @@ async fn run() -> anyhow::Result<()> {
     ] {
         let mut command = Command::new(starling()?);
         command.env("STARLING_URL", &url).args(line.split(' '));
+        command.envs(timeout_variable());
         let output = command.output().await?;
         let is_expected = String::from_utf8_lossy(&output.stdout).contains(expected);
         ensure!(output.status.success() && is_expected, "{line}: {output:?}");
