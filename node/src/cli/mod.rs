@@ -37,12 +37,7 @@ use views::text::abridge;
 
 /// A leaderless key-value store.
 #[derive(Debug, Parser)]
-#[command(
-    name = "starling",
-    version,
-    max_term_width = 100,
-    subcommand_required = true
-)]
+#[command(name = "starling", version, subcommand_required = true)]
 struct Cli {
     #[command(flatten)]
     global: GlobalOptions,

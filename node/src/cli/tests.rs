@@ -10,6 +10,13 @@ fn parse(line: &str) -> Result<Cli, clap::Error> {
     Cli::parse(["starling".to_owned()].into_iter().chain(words))
 }
 
+/// Returns a help text as a terminal of 100 columns shows it.
+fn help(line: &str) -> String {
+    let words = ["starling"].into_iter().chain(line.split(' '));
+    let parsed = definition().term_width(100).try_get_matches_from(words);
+    parsed.expect_err("it prints the help").to_string()
+}
+
 #[test]
 fn the_command_line_has_no_conflicting_definitions() {
     Cli::command().debug_assert();
@@ -112,7 +119,7 @@ fn every_command_is_in_exactly_one_group() {
 #[test]
 fn the_help_lists_each_command_on_one_line_under_its_group() {
     for flag in ["-h", "--help", "help"] {
-        let help = parse(flag).expect_err("it prints the help").to_string();
+        let help = help(flag);
         for group in GROUPS {
             let (_, below) = help
                 .split_once(&format!("\n{}:\n", group.title))
@@ -133,8 +140,7 @@ fn the_help_lists_each_command_on_one_line_under_its_group() {
 
 #[test]
 fn the_paragraphs_of_a_long_help_are_wrapped() {
-    let help = parse("bench --help").expect_err("it prints the help");
-    let help = help.to_string();
+    let help = help("bench --help");
     let (paragraphs, _) = help.split_once("Usage:").expect("a usage");
     assert!(paragraphs.lines().all(|line| line.len() <= 100), "{help}");
 }

@@ -38,8 +38,7 @@ use starling::Client;
     no_binary_name = true,
     name = "",
     disable_help_flag = true,
-    disable_help_subcommand = true,
-    max_term_width = 100
+    disable_help_subcommand = true
 )]
 struct ShellLine {
     #[command(flatten)]
