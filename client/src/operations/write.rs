@@ -92,10 +92,6 @@ impl<M> Write<M> {
     ///
     /// The removal of a counter may fail in the same way if the counter has changed since the read,
     /// or if the context came from an increment and other clients have incremented the counter too.
-    ///
-    /// The context of a write to a register covers only that write. If its owner had missed an
-    /// older value, a delete with that context leaves the older value. The context of a read has no
-    /// such gap.
     pub fn context(mut self, context: &Context) -> Self {
         self.draft.context = Some(context.clone());
         self.draft.is_blind = false;

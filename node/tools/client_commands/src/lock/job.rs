@@ -189,9 +189,10 @@ impl Job {
     }
 
     fn running(&self) -> Vec<Process> {
-        let is_spared = |it: &Process| self.spares_daemons && getsid(None) != Ok(it.session);
+        let may_stay =
+            |process: &Process| self.spares_daemons && getsid(None) != Ok(process.session);
         let mut all = descendants(&self.unrelated);
-        all.retain(|process| !process.is_zombie && !is_spared(process));
+        all.retain(|process| !process.is_zombie && !may_stay(process));
         all
     }
 
