@@ -204,7 +204,7 @@ async fn no_closure_save_or_form_revives_a_removed_entry() -> anyhow::Result<()>
     let (cluster, _) = cluster_with_orders().await?;
     let both = rivals(&cluster).await?;
     let [own, other] = &both;
-    let add = |order: &mut Order| drop(order.lines.insert("tea".into(), line(4)));
+    let add = |order: &mut Order| _ = order.lines.insert("tea".into(), line(4));
     let remove = |order: &mut Order| order.lines.clear();
     let one_more = |order: &mut Order| order.lines.values_mut().for_each(|line| line.count += 1);
     own.update("17", add).await?;
