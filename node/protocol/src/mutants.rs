@@ -385,6 +385,10 @@ pub enum Mutant {
     ClearLeavesRecentWrite,
     /// An alias outlives a removal for the sake of a version that was gone before the alias came.
     EvidenceForgotten,
+    /// The same, if the overwritten version was found gone before the duplicate was known.
+    EvidenceNeedsDuplicate,
+    /// Two attempts that overwrote the same version each count on the other to stand for it.
+    EarlyEvidenceIsMutual,
     /// A share travels without the records of the increments that were cut from the log.
     ShareHidesCutIncrements,
     /// An owner confirms a write to a dropped bucket if two coordinators have applied it.

@@ -205,6 +205,8 @@ impl Absorber<'_> {
                 write: None,
                 theirs: theirs.as_ref(),
             };
+            let state = &mut *self.state;
+            (state.records).keep_early_evidence(&change, &rows[key], &state.clock, stage)?;
             own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             duplicates.extend(self.state.duplicates_in(&change, stage)?);
         }

@@ -185,6 +185,16 @@ impl Vnode {
 }
 
 impl State {
+    /// Records what a client's write shows about the versions that it leaves in its row.
+    pub(super) fn keep_early_evidence(
+        &mut self,
+        change: &RowChange<'_>,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        let after = stage.row(change.key)?;
+        (self.records).keep_early_evidence(change, &after, &self.clock, stage)
+    }
+
     /// Removes the versions that have lost an alias in `change` (*removed together*). Returns the
     /// new events.
     pub(crate) fn remove_aliases(

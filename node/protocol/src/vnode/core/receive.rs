@@ -9,7 +9,7 @@ use crate::base::storage::{Source, SourceError, Stage, versions_of};
 use crate::mutants::mutant;
 use crate::vnode::core::Vnode;
 use crate::vnode::core::state::EventOrigin;
-use crate::vnode::retries::RowChange;
+use crate::vnode::retries::{RowChange, may_give_evidence};
 use crdt::dots::DotSet;
 use crdt::{Dot, Hlc, OpId};
 
@@ -63,7 +63,8 @@ impl Vnode {
                 let outline =
                     outline.filter(|_| event.operation.is_some() || key.lifetime().is_none());
                 let before = outline.map_or_else(|| stage.row(key), Ok)?;
-                if !self.state.records.may_have_aliases(key) {
+                let gives_evidence = may_give_evidence(event, delta, &before);
+                if !gives_evidence && !self.state.records.may_have_aliases(key) {
                     self.state.apply(event, before, delta, origin, stage);
                     continue;
                 }
@@ -78,6 +79,7 @@ impl Vnode {
                         .map(|operation| (operation.id, delta.context())),
                     theirs: None,
                 };
+                self.state.keep_early_evidence(&change, stage)?;
                 own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             }
         }

@@ -12,7 +12,7 @@ use crate::mutants::mutant;
 use crate::vnode::core::plan::{Body, Plan, Planned, Planner, Seen};
 use crate::vnode::core::state::EventOrigin;
 use crate::vnode::core::{Conditions, Limits, State, Vnode};
-use crate::vnode::retries::{Record, RowChange};
+use crate::vnode::retries::{Record, RowChange, may_give_evidence};
 use crdt::dots::DotSet;
 use crdt::kinds::counter::{self, Share};
 use crdt::kinds::{Leaf, register};
@@ -393,6 +393,7 @@ impl Writer<'_> {
             if recording == Recording::Again
                 || self.state.records.may_have_aliases(&event.row)
                 || self.state.may_count_twice(&event.row)
+                || may_give_evidence(&event, &delta, &plan.before)
             {
                 // The plan does not show cleared versions, but these may have aliases here, too.
                 let covered = delta.context().clone();
@@ -457,6 +458,7 @@ impl Writer<'_> {
                 write: Some((id, covered)),
                 theirs: None,
             };
+            self.state.keep_early_evidence(&change, stage)?;
             changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             duplicates.extend(self.state.duplicates_in(&change, stage)?);
         }

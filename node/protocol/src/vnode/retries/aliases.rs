@@ -324,7 +324,7 @@ fn is_optional_end(
 }
 
 /// Returns the versions of other operations that the given applications overwrote unseen.
-fn covered_by(record: &Record, applications: &[Dot]) -> DotSet {
+pub(super) fn covered_by(record: &Record, applications: &[Dot]) -> DotSet {
     let mut all = DotSet::default();
     let covers = applications
         .iter()
@@ -393,7 +393,7 @@ impl RowChange<'_> {
 
     /// Returns true if `dot` is new in the row, while `other` was neither in the row before nor
     /// among the events of this change.
-    fn lacked(&self, dot: Dot, other: Dot) -> bool {
+    pub(super) fn lacked(&self, dot: Dot, other: Dot) -> bool {
         let was_here = |dot| self.before.versions().contains_key(&dot);
         let came = self.events.iter().any(|event| event.dot == other);
         !was_here(dot) && !was_here(other) && !came

@@ -55,6 +55,7 @@
 //! | `duplicates` | indexes the operations that were applied more than once | 2, 3 |
 //! | `increments` | cancels duplicate increments | 2 to 5 |
 //! | `aliases` | removes the remaining copies of a removed version | 3 to 5 |
+//! | `early_evidence` | prepares that removal before the duplicate is known | 3, 4 |
 //! | `siblings` | the versions that a retry must not overwrite | 4 |
 //! | `reused_ids` | different requests under the same id | 4 |
 //! | `plan/late_attempts` | attempts that run after their client has moved on | 1, 4 |
@@ -67,6 +68,8 @@
 //!   removal. If the attempt was truncated from the log, that lasts until the full sync has ended.
 //! - If a late attempt has replaced another client's concurrent write to a register, a maximum or a
 //!   minimum, a delete that has not seen that write leaves the attempt's value (4 wins against 3).
+//! - The same holds for any kind if attempts of three or more writes have replaced each other while
+//!   all owners were apart, since no single owner then has all the evidence.
 //! - Each attempt counts a time to live from its own arrival. So a key may expire late, or briefly
 //!   show again, by less than the write's latency. For a sibling or a list item with a time to live
 //!   of its own, that time can begin as late as the end of the owner's pause.
@@ -82,6 +85,7 @@ mod aliases;
 mod cut_increments;
 mod deferred;
 mod duplicates;
+mod early_evidence;
 mod increments;
 #[cfg(feature = "mutants")]
 mod late_records;
@@ -97,6 +101,7 @@ mod window;
 pub(crate) use aliases::{RowChange, has_aliases};
 pub(crate) use cut_increments::CutIncrements;
 pub(crate) use deferred::Deferred;
+pub(crate) use early_evidence::may_give_evidence;
 pub(crate) use increments::{Cancellation, cancellations, may_cancel};
 #[cfg(feature = "fixtures")]
 pub use record::reencode_record;

@@ -1,6 +1,7 @@
 //! Tests of the rules of a vnode, each on the smallest history that needs the rule.
 
 mod aliases;
+mod apart;
 mod bounded_counters;
 mod cap;
 mod clears;
