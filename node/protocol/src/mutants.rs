@@ -389,6 +389,8 @@ pub enum Mutant {
     EvidenceNeedsDuplicate,
     /// Two attempts that overwrote the same version each count on the other to stand for it.
     EarlyEvidenceIsMutual,
+    /// A vnode that restarts during a sync waits for the next write to become durable.
+    RestartedVnodeStaysUnsynced,
     /// A share travels without the records of the increments that were cut from the log.
     ShareHidesCutIncrements,
     /// An owner confirms a write to a dropped bucket if two coordinators have applied it.

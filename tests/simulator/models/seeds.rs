@@ -153,6 +153,8 @@ const FAILED: &[(World, u64)] = &[
     (World::Large, 822),
     // A paused owner carried out a write of an interrupted restore after it had reported its clock.
     (World::Jobs, 221_368_968_348_339),
+    // A vnode that restarted during a sync never trimmed its log.
+    (World::Duplicates, 105_192_105_117_342),
     // The checks did not know two limits of late attempts: at disks without a reserve, and beside a
     // concurrent offer.
     (World::FullDisks, 51_015_628_107_537),

@@ -105,6 +105,22 @@ fn a_vnode_that_restarts_during_a_sync_acknowledges_nothing() {
     assert_eq!(cluster.end_sync(node, true), []);
 }
 
+#[test]
+fn a_vnode_that_restarts_during_a_sync_trims_its_log_without_a_further_write() {
+    assert_catches(Mutant::RestartedVnodeStaysUnsynced, || {
+        let mut cluster = StepCluster::new(1, 1, VnodeManagerConfig::default());
+        let [node] = cluster.nodes();
+        cluster.advance(3);
+        cluster.stall_disk(node);
+        cluster.write_at(node, put(1), false).unwrap();
+        cluster.fail_batch(node);
+        cluster.resume_disk(node);
+        cluster.advance(30);
+        let vnode = cluster.manager(node).vnode(cluster.vnode()).unwrap();
+        vnode.logged_events() == 0
+    });
+}
+
 fn owners_and_stand_ins() -> StepCluster {
     let mut cluster = StepCluster::new(5, 3, VnodeManagerConfig::default());
     cluster.advance(3);

@@ -116,6 +116,7 @@ impl VnodeManager {
             return self.refuse_acks(Refusal::Storage);
         }
         self.visit_unsynced(Vnode::end_disk_sync);
+        self.repeat_for_restarted_vnodes();
         mutant!(LaterBatchesAcknowledged => self.syncs.covered.append(&mut self.syncs.uncovered));
         self.release_covered()
     }
@@ -150,6 +151,14 @@ impl VnodeManager {
             self.syncs.end(false);
         }
         self.refuse_acks(refusal)
+    }
+
+    /// Asks for another sync if a vnode has restarted during the last one, and so does not know
+    /// what that sync covered. Without a further write, its events would never count as durable.
+    fn repeat_for_restarted_vnodes(&mut self) {
+        mutant!(RestartedVnodeStaysUnsynced => return);
+        let is_unsynced = |vnode: &Vnode| vnode.owners().durable() != vnode.clock();
+        self.syncs.is_needed = self.syncs.is_needed || self.vnodes.awake().any(is_unsynced);
     }
 
     /// Notes that a sync of all batches so far is under way.
