@@ -240,6 +240,15 @@ const REFUSED: &[Refused] = &[
             "name the field that holds the key with --key-field",
         ],
     },
+    Refused {
+        name: "no-export.csv",
+        content: b"key,value\na,1\n",
+        options: "--kind value",
+        says: &[
+            "no-export.csv:1:",
+            "name the field that holds the key with --key-field",
+        ],
+    },
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,7 +9,7 @@ use super::document::DocumentSpec;
 use super::doubt::{self, Doubt, Objection};
 use super::duplicates::Repeats;
 use super::envelope;
-use super::header::RequiredFields;
+use super::header::{NO_EXPORT, RequiredFields};
 use super::indexes::MisfitFinder;
 use super::names::quote;
 use super::plan::ImportPlan;
@@ -217,6 +217,3 @@ pub(super) fn exported_kind(source: &SourceFile) -> anyhow::Result<Option<Kind>>
         ),
     }
 }
-
-const NO_EXPORT: &str = "for a file from `export --redis`, pass --redis. For one that is no \
-    export, name the field that holds the key with --key-field";

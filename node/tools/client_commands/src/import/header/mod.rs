@@ -15,6 +15,7 @@ use super::csv::{BrokenRow, CsvRow, Padding};
 use super::doubt::{Doubt, Objection};
 use super::names::{self, is_same, is_same_trimmed, is_similar, missing_field};
 use super::source::SourceFile;
+use crate::export::COLUMNS;
 use crate::format::Format;
 
 /// The fields that an import needs.
@@ -220,7 +221,10 @@ pub(super) fn find(
     if search.is_cut_short {
         why += &format!(". Only the first {MAX_HEADER_ROW} rows can be the header");
     }
-    let missing = refusal(source, &closest, &why);
+    let mut missing = refusal(source, &closest, &why);
+    if required.names == COLUMNS {
+        missing = anyhow!("{missing}: {NO_EXPORT}");
+    }
     Err(match search.broken {
         Some(broken) => anyhow!("{missing}\n{broken}"),
         None => missing,
@@ -371,6 +375,9 @@ const NEAR_ROWS: usize = 20;
 const MAX_HEADER_ROW: usize = 1_000;
 /// How many rows of a title may have the width of the table, such as `Account;1234`.
 const MAX_WIDE_TITLES: usize = 10;
+/// The advice for a file that is read as an export because no option names its key.
+pub(super) const NO_EXPORT: &str = "for a file from `export --redis`, pass --redis. For one that \
+    is no export, name the field that holds the key with --key-field";
 
 #[cfg(test)]
 mod tests;
