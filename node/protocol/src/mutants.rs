@@ -391,6 +391,8 @@ pub enum Mutant {
     EarlyEvidenceIsMutual,
     /// A vnode that restarts during a sync waits for the next write to become durable.
     RestartedVnodeStaysUnsynced,
+    /// A scrub takes the rights that a read has corrected for a duplicate for the stored ones.
+    ScrubComparesCorrectedRights,
     /// A share travels without the records of the increments that were cut from the log.
     ShareHidesCutIncrements,
     /// An owner confirms a write to a dropped bucket if two coordinators have applied it.

@@ -155,6 +155,8 @@ const FAILED: &[(World, u64)] = &[
     (World::Jobs, 221_368_968_348_339),
     // A vnode that restarted during a sync never trimmed its log.
     (World::Duplicates, 105_192_105_117_342),
+    // A scrub compared stored rights with those that a read had corrected.
+    (World::Large, 174_016_622_428_192),
     // The checks did not know two limits of late attempts: at disks without a reserve, and beside a
     // concurrent offer.
     (World::FullDisks, 51_015_628_107_537),

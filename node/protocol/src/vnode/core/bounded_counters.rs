@@ -68,6 +68,13 @@ impl Vnode {
             && self.state.owners.has_restarted(from, bundle.sender)
     }
 
+    /// Returns true if a read may show other rights in this row than the store has.
+    pub(crate) fn corrects_in_reads(&self, key: &RowKey) -> bool {
+        mutant!(ScrubComparesCorrectedRights => return false);
+        let counters = &self.state.counters;
+        is_right(key) && counters.counting_twice(&key.prefix()).next().is_some()
+    }
+
     /// Returns an owner that this vnode must sync with before changing a bounded counter; `None`
     /// once the vnode is fully synced.
     pub fn awaited(&self) -> Option<NodeId> {

@@ -4,9 +4,13 @@
 use std::time::Duration;
 
 use super::NODES;
+use protocol::mutants::{Mutant, assert_catches};
 use protocol::storage::Table;
+use protocol::vnode::Action;
 use protocol::vnode_manager::{ScrubCounts, VnodeManagerConfig};
-use simulator::step_cluster::StepCluster;
+use ring::{ClusterId, NodeId, QBits};
+use simulator::rings::of_equal_nodes;
+use simulator::step_cluster::{StepCluster, command};
 
 #[test]
 fn a_row_that_one_owner_lost_is_restored() {
@@ -51,6 +55,34 @@ fn a_row_that_two_of_three_owners_lost_raises_an_alarm_and_is_not_changed() {
     assert_eq!(cluster.rows(NODES[0]).len() + 1, whole.len());
     assert_eq!(cluster.rows(NODES[2]), whole);
     assert_eq!(cluster.manager(NODES[0]).agreed(cluster.vnode()), agreed);
+}
+
+/// Reads correct the rights of a former owner that has left its duplicate behind.
+#[test]
+fn a_scrub_neither_stores_nor_reports_what_reads_correct_in_a_bounded_counter() {
+    assert_catches(Mutant::ScrubComparesCorrectedRights, || {
+        let mut cluster = StepCluster::new(4, 4, VnodeManagerConfig::default());
+        let (first, leaver) = (NodeId(1), NodeId(4));
+        cluster.advance(5);
+        cluster.cut(first);
+        for owner in [first, leaver] {
+            let mut restock = command(1, Action::Bounded(3));
+            restock.targets[0].prefix = cluster.prefix("k");
+            cluster.write_at(owner, restock, false).unwrap();
+        }
+        cluster.advance(3);
+        cluster.cut(leaver);
+        cluster.reconnect(first);
+        let (bits, n) = (QBits::new(0).unwrap(), cluster.vnode().n);
+        cluster.set_ring(of_equal_nodes(ClusterId(1), 3, bits, n));
+        cluster.advance(20);
+        let whole = cluster.rows(first);
+        let (leavers_rights, _) = whole.last().unwrap();
+        cluster.store(first, Table::Data, leavers_rights, None);
+        cluster.advance(20);
+        let is_unaltered = cluster.rows(first).iter().all(|row| whole.contains(row));
+        is_unaltered && alarms(&cluster) == [0, 0, 0]
+    });
 }
 
 #[test]

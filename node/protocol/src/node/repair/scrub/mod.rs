@@ -16,7 +16,8 @@
 //!
 //! Nothing is ever removed. A version is restored only if all other owners, at least two, show it
 //! at clocks equal to this vnode's. Damaged bytes are found by the scrub pass of
-//! [`lifecycle`](crate::node::lifecycle).
+//! [`lifecycle`](crate::node::lifecycle). The rows of a bounded counter are left out for as long
+//! as they include a duplicate.
 
 mod comparison;
 mod digests;

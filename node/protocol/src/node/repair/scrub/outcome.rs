@@ -82,13 +82,17 @@ impl Outcome {
         let rest = until.min().map(|until| successor(until));
         let end = rest.as_deref().unwrap_or(to);
         let mine = Digests::of(vnode).comparable_rows(from, end, MAX_ROWS, source);
-        let Some(mine) = SourceError::unless_unreadable(mine)?.flatten() else {
+        let Some(mut mine) = SourceError::unless_unreadable(mine)?.flatten() else {
             return Ok(None);
         };
+        // The other owners' rows come from reads. Their corrections are no difference, and must not
+        // be restored as if they were stored.
+        let is_as_stored = |keyed: &KeyedRow| !vnode.corrects_in_reads(&keyed.key);
+        mine.retain(is_as_stored);
         let knows = |dot| vnode.clock().contains(dot);
         let theirs = others.iter().map(|shown| {
             let rows = shown.rows.iter();
-            let rows = rows.filter(|keyed| keyed.key.as_bytes() < end);
+            let rows = rows.filter(|keyed| keyed.key.as_bytes() < end && is_as_stored(keyed));
             rows.filter_map(|keyed| comparable(keyed, knows)).collect()
         });
         let theirs: Vec<Vec<KeyedRow>> = theirs.collect();
