@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use self::Step::{Attempt, Pull, Remove, Retry};
 use crate::mutants::{Mutant, assert_catches};
 use crate::vnode::core::tests::{NODES, Owner, changes, command, edit, key, pull_all};
 use crate::vnode::core::{Action, Sending};
-use Step::{Attempt, Pull, Remove, Retry};
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use crdt::{Context, Dot};
