@@ -33,7 +33,7 @@ async fn run() -> anyhow::Result<()> {
     // Less free space than the reserve, but more than a quarter of it.
     nemesis.leave(Some(128 << 10))?;
     wait_until_all_report(&nemesis, NEARLY_FULL).await?;
-    refused(&once).await?;
+    ensure!(refused(&once).await? == Outcome::NotApplied);
     for number in 0..KEYS / 2 {
         let read = client.bucket(BUCKET).get(key(number)).await?;
         let delete = client.bucket(BUCKET).delete(key(number));
@@ -60,7 +60,9 @@ async fn run() -> anyhow::Result<()> {
         }
     }
     wait_until_all_report(&nemesis, FULL).await?;
-    refused(&once).await?;
+    // An idle shard meets the failed store with its next batch, whose requests all stay in doubt.
+    let outcomes = [refused(&once).await?, refused(&once).await?];
+    ensure!(outcomes.contains(&Outcome::NotApplied), "{outcomes:?}");
     check(&client, &acknowledged).await?;
 
     nemesis.leave(None)?;
@@ -76,13 +78,12 @@ async fn run() -> anyhow::Result<()> {
     nemesis.cluster.finish()
 }
 
-/// Checks that a write is refused with the right error, and is not applied.
-async fn refused(client: &Client) -> anyhow::Result<()> {
+/// Checks that a write is refused with the right error. Returns its outcome.
+async fn refused(client: &Client) -> anyhow::Result<Outcome> {
     let put = client.bucket(BUCKET).put("refused", "small").await;
     let error = put.err().context("a full disk accepted a write")?;
     ensure!(error.kind() == ErrorKind::DiskFull, "{error}");
-    ensure!(error.outcome() == Outcome::NotApplied, "{error}");
-    Ok(())
+    Ok(error.outcome())
 }
 
 /// Checks that all acknowledged keys exist, and all deleted ones do not.
