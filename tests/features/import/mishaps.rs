@@ -270,21 +270,25 @@ async fn an_export_notices_that_its_bucket_is_emptied_meanwhile() -> anyhow::Res
     let cluster = cluster(1).await?;
     let client = cluster.client().await?;
     client.create_bucket("b").await?;
-    for key in ["a", "b", "c"] {
-        client.bucket("b").put(key, "x".repeat(500_000)).await?;
+    // The listing has ended when the bucket is emptied, or has to go on afterwards.
+    for keys in [1, 8] {
+        for sort in 0..keys {
+            let key = starling::Key::new("k", sort.to_string());
+            client.bucket("b").put(key, "x".repeat(500_000)).await?;
+        }
+        let mut export = command(&cluster, "export b --concurrency 1")?;
+        let mut export = export.stderr(Stdio::piped()).spawn()?;
+        // The export waits here, because its first value does not fit into the pipe.
+        let output = export.stdout.as_mut().context("no output")?;
+        output.read_u8().await?;
+        expect(&cluster, EMPTY).await?;
+        let ended = export.wait_with_output().await?;
+        let said = String::from_utf8(ended.stderr)?;
+        ensure!(
+            !ended.status.success() && said.contains("during the export"),
+            "{said}"
+        );
     }
-    let mut export = command(&cluster, "export b --concurrency 1")?;
-    let mut export = export.stderr(Stdio::piped()).spawn()?;
-    // The export waits here, because its first value does not fit into the pipe.
-    let output = export.stdout.as_mut().context("no output")?;
-    output.read_u8().await?;
-    expect(&cluster, EMPTY).await?;
-    let ended = export.wait_with_output().await?;
-    let said = String::from_utf8(ended.stderr)?;
-    ensure!(
-        !ended.status.success() && said.contains("during the export"),
-        "{said}"
-    );
     cluster.finish()
 }
 

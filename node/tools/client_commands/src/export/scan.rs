@@ -123,7 +123,9 @@ impl Export {
         };
         run.bar.finish_and_clear();
         run.summary.formulas = run.sink.formulas();
-        scanned?;
+        if let Err(error) = scanned {
+            return Err(run.export.source.explain(error).await);
+        }
         if run.summary.is_complete {
             run.export.source.check_again().await?;
             run.sink.finish()?;

@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 
 use crate::restore_guard::{check_restored, check_restored_if_known};
-use starling::Client;
+use starling::{Client, ErrorKind};
 use views::generation::Generation;
 
 /// The bucket of an export, as it was when this run began.
@@ -32,13 +32,29 @@ impl ExportSource {
 
     /// Checks the bucket after its last key was read.
     pub(super) async fn check_again(&self) -> anyhow::Result<()> {
+        self.check_generation().await?;
+        self.check_restored().await
+    }
+
+    /// Names the cause if a listing has failed because its bucket was emptied or dropped. The nodes
+    /// then only say that they do not know its cursor or its bucket.
+    pub(super) async fn explain(&self, error: anyhow::Error) -> anyhow::Error {
+        match error.downcast_ref().map(starling::Error::kind) {
+            Some(ErrorKind::BadRequest | ErrorKind::UnknownBucket) => {
+                self.check_generation().await.err().unwrap_or(error)
+            }
+            _ => error,
+        }
+    }
+
+    async fn check_generation(&self) -> anyhow::Result<()> {
         ensure!(
             Generation::of(&self.client, &self.bucket).await? == Some(self.generation),
             "bucket {} was emptied or dropped during the export, so the output has only some of \
              its former keys: export it again, with --restart for the same file",
             self.bucket
         );
-        self.check_restored().await
+        Ok(())
     }
 
     async fn check_restored(&self) -> anyhow::Result<()> {
