@@ -391,7 +391,7 @@ pub enum Mutant {
     EarlyEvidenceIsMutual,
     /// A vnode that restarts during a sync waits for the next write to become durable.
     RestartedVnodeStaysUnsynced,
-    /// A scrub takes the rights that a read has corrected for a duplicate for the stored ones.
+    /// A scrub treats the rights that a read has corrected as if they were stored.
     ScrubComparesCorrectedRights,
     /// A share travels without the records of the increments that were cut from the log.
     ShareHidesCutIncrements,

@@ -85,8 +85,8 @@ impl Outcome {
         let Some(mut mine) = SourceError::unless_unreadable(mine)?.flatten() else {
             return Ok(None);
         };
-        // The other owners' rows come from reads. Their corrections are no difference, and must not
-        // be restored as if they were stored.
+        // The other owners' rows come from reads. What a read has corrected must neither raise an
+        // alarm nor be restored.
         let is_as_stored = |keyed: &KeyedRow| !vnode.corrects_in_reads(&keyed.key);
         mine.retain(is_as_stored);
         let knows = |dot| vnode.clock().contains(dot);

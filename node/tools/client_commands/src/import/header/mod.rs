@@ -376,8 +376,8 @@ const MAX_HEADER_ROW: usize = 1_000;
 /// How many rows of a title may have the width of the table, such as `Account;1234`.
 const MAX_WIDE_TITLES: usize = 10;
 /// The advice for a file that is read as an export because no option names its key.
-pub(super) const NO_EXPORT: &str = "for a file from `export --redis`, pass --redis. For one that \
-    is no export, name the field that holds the key with --key-field";
+pub(super) const NO_EXPORT: &str = "for a file from `export --redis`, pass --redis. For a file \
+    that is not an export, name the field that holds the key with --key-field";
 
 #[cfg(test)]
 mod tests;
