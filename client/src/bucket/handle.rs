@@ -44,13 +44,6 @@ impl Bucket {
         }
     }
 
-    /// Returns whether the nodes are known to accept these picks in an [excerpt](Bucket::excerpt).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn can_pick(&self, picks: &[wire::Pick]) -> bool {
-        self.client.has_format_9() || !picks.iter().any(wire::Pick::needs_format_9)
-    }
-
     /// Returns the same bucket with all its operations in a session.
     pub fn in_session(mut self, session: &Session) -> Self {
         self.session = Some(session.0.clone());

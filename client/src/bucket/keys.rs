@@ -159,8 +159,7 @@ impl Keys {
     }
 
     /// Lets [`try_next_entry`](Keys::try_next_entry) return the contents of the keys, in pages of
-    /// at most `limit` keys. Large and strong keys remain [`Held::Unread`], as do all keys during
-    /// an upgrade from 0.6.0.
+    /// at most `limit` keys. Large and strong keys remain [`Held::Unread`].
     #[doc(hidden)]
     pub fn with_contents(mut self, kind: Kind, form: EntryForm, limit: u32) -> Self {
         self.wanted = Some(WantedContents { kind, form, limit });
@@ -298,7 +297,7 @@ impl Keys {
         };
         let client = &self.target.client;
         let is_strong = (client.map().bucket(&request.bucket)).is_some_and(Bucket::is_strong);
-        let page = match self.wanted.filter(|_| client.has_format_9() && !is_strong) {
+        let page = match self.wanted.filter(|_| !is_strong) {
             Some(wanted) => self.fetch_entries(request, wanted).await?,
             None => self.fetch_keys(request).await?,
         };

@@ -9,7 +9,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -38,8 +37,6 @@ pub(super) struct Connections {
     nodes: Mutex<BTreeMap<NodeId, watch::Receiver<ConnectionState>>>,
     /// The nodes that have said goodbye, until their next connection.
     stopped: Mutex<BTreeSet<NodeId>>,
-    /// The cluster's format, as a node has reported it last.
-    format: AtomicU8,
 }
 
 /// A connection to a node that belongs to some forming of the cluster.
@@ -70,16 +67,7 @@ impl Connections {
             runtime,
             nodes: Mutex::default(),
             stopped: Mutex::default(),
-            format: AtomicU8::new(0),
         })
-    }
-
-    pub(super) fn format(&self) -> u8 {
-        self.format.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn note_format(&self, forming: &Forming) {
-        self.format.store(forming.format, Ordering::Relaxed);
     }
 
     /// Uses renewed certificates for new connections.
@@ -191,7 +179,6 @@ impl Connections {
         match connection.peer().and_then(|peer| peer.node()) {
             Some(node) => {
                 let connection = NodeConnection::open(connection).await?;
-                self.note_format(&connection.forming);
                 let ready = ConnectionState::Ready(connection.clone());
                 lock(&self.nodes).insert(node, watch::channel(ready).1);
                 lock(&self.stopped).remove(&node);
@@ -287,8 +274,7 @@ impl Connections {
                 Ok(connection) => NodeConnection::open(connection).await,
                 Err(error) => Err(error.into()),
             };
-            if let Ok(connection) = &connected {
-                connections.note_format(&connection.forming);
+            if connected.is_ok() {
                 lock(&connections.stopped).remove(&node);
             }
             sender.send_replace(

@@ -214,7 +214,6 @@ fn is_refusal(error: &AttemptError) -> bool {
 /// Returns whether a failure says more than that too few owners have answered.
 fn explains_timeout(error: &AttemptError) -> bool {
     ErrorKind::from(error.report.cause) == ErrorKind::Overloaded
-        || error.code == Some(FailureCode::UNKNOWN_REQUEST)
 }
 
 fn final_error(

@@ -115,10 +115,7 @@ impl ClientCore {
                 .await
                 .ok()?;
             match fetch(&connection, &Request::Forming).await {
-                Ok(Response::Forming(forming)) => {
-                    self.connections.note_format(&forming);
-                    Some((node, forming.map_digest?))
-                }
+                Ok(Response::Forming(forming)) => Some((node, forming.map_digest?)),
                 Ok(_) | Err(_) => None,
             }
         };

@@ -270,12 +270,6 @@ impl ClientCore {
         self.place.fails_over
     }
 
-    /// Returns whether every node knows the requests that came with format 9. False until the
-    /// client has connected. The end of an upgrade shows at the next check of the map.
-    pub(crate) fn has_format_9(&self) -> bool {
-        self.connections.format() >= 9
-    }
-
     pub(crate) fn profile(&self) -> &Profile {
         &self.profile
     }

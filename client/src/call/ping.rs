@@ -12,7 +12,7 @@ use super::connections::{ANSWER_TIMEOUT, Connections, fetch, fetch_within};
 use ring::NodeId;
 use transport::Connection;
 use wire::call::{Cause, Knock, Liveness, Ranking, SilenceTimer};
-use wire::{FailureKind, KnockResult, Request, Response};
+use wire::{Request, Response};
 
 impl ClientCore {
     /// Runs a step of the machines, and then sends their pings and tells waiting calls their news.
@@ -126,13 +126,9 @@ impl ClientCore {
         let Ok(connection) = connections.connection(&map, witness, ANSWER_TIMEOUT).await else {
             return;
         };
-        let result = match fetch(&connection, &Request::Knock { node: node.0 }).await {
-            Ok(Response::Knocked(result)) => result,
-            // A node of 0.6.0 cannot knock, so the client's own refusal has to do.
-            Err(error) if error.cause == Cause::Failed(FailureKind::BadRequest) => {
-                KnockResult::Refused
-            }
-            Ok(_) | Err(_) => return,
+        let request = Request::Knock { node: node.0 };
+        let Ok(Response::Knocked(result)) = fetch(&connection, &request).await else {
+            return;
         };
         let now = self.clock.now();
         self.drive(|ranking| ranking.liveness.handle_knock(now, node, result));

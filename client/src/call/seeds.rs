@@ -35,6 +35,8 @@ struct SeedAnswer<'a> {
     /// The members that it cannot reach.
     unreachable: Vec<NodeId>,
     has_met_another_forming: bool,
+    /// The format that its cluster has turned on.
+    format: u8,
 }
 
 impl ClientCore {
@@ -82,6 +84,9 @@ pub(super) async fn first_map(
         let all = join_all(ask_all()).await;
         let answers = all.into_iter().flatten().chain([answer]).collect();
         answer = of_majority(answers, listener)?;
+    }
+    if answer.format < OLDEST_FORMAT {
+        return Err(older_cluster(answer.seed));
     }
     let mut region_refusal = None;
     if region.is_none() && has_regions(&answer.map) {
@@ -146,6 +151,7 @@ async fn ask<'a>(connections: &Connections, seed: &'a str) -> Result<SeedAnswer<
         map: map?,
         unreachable,
         has_met_another_forming: connection.forming.has_met_another,
+        format: connection.forming.format,
     })
 }
 
@@ -276,6 +282,18 @@ fn no_majority(formings: &BTreeMap<FormingId, BTreeMap<NodeId, String>>) -> Erro
     Error::local(ErrorKind::Setup, message)
 }
 
+fn older_cluster(seed: &str) -> Error {
+    let message = format!(
+        "the cluster of {seed} uses a format before {OLDEST_FORMAT}, which this client cannot work \
+         with; nothing was sent: upgrade all nodes to 0.7.0, and run `starling upgrade finish` \
+         with the command of 0.7.0"
+    );
+    Error::local(ErrorKind::Setup, message)
+}
+
+/// The oldest format in which nodes know every request of this client. A cluster never lowers its
+/// format, so the client compares it only when it connects.
+const OLDEST_FORMAT: u8 = 9;
 /// How long a seed is asked alone. A healthy one nearby has answered by then, and every start pays
 /// this time for each dead seed before it.
 const SHORT_HEAD_START: Duration = Duration::from_millis(25);

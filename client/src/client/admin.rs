@@ -3,16 +3,15 @@
 use std::future::IntoFuture;
 use std::time::Duration;
 
-use super::{Client, older_nodes};
+use super::Client;
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use crate::key_target::OperationFuture;
 use ring::NodeId;
 use wire::call::Access;
 use wire::{
-    BucketChange, Confirmation, FailureCode, InspectRequest, Inspection, Key, MemberInfo,
-    NodeStatus, Outcome, Request, Response, RingReport, RingRequest, Status, TrafficReport,
-    VnodeStatus,
+    BucketChange, Confirmation, InspectRequest, Inspection, Key, MemberInfo, NodeStatus, Outcome,
+    Request, Response, RingReport, RingRequest, Status, TrafficReport, VnodeStatus,
 };
 
 impl Client {
@@ -250,9 +249,9 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
             finish,
         } = self;
         Box::pin(async move {
-            let options = || CallOptions {
+            let options = CallOptions {
                 access,
-                ..CallOptions::read(route.clone(), timeout)
+                ..CallOptions::read(route, timeout)
             };
             let request = request?;
             if let Request::ChangeBucket { name, change } = &request
@@ -265,13 +264,7 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
                 Request::ChangeBucket { name, change } if change.is_drop() => Some(name.clone()),
                 _ => None,
             };
-            let reply = match client.core.call(options(), request.clone()).await {
-                Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => {
-                    let request = older_nodes::substitute(request, error)?;
-                    client.core.call(options(), request).await?
-                }
-                reply => reply?,
-            };
+            let reply = client.core.call(options, request).await?;
             if let Some(name) = dropped {
                 client.core.forget_bucket(&name);
             }

@@ -72,12 +72,6 @@ impl Client {
         )
     }
 
-    /// Returns whether all nodes know [plain loads](LoadRequest::is_plain), and always will.
-    #[doc(hidden)]
-    pub fn takes_plain_loads(&self) -> bool {
-        self.core.has_format_9()
-    }
-
     /// Writes keys that lie in one partition of the ring, as one operation. The timeout of its
     /// first write holds for the whole call; 0 stands for the default. A plain load takes the
     /// defaults of the client's profile. Returns whether the cluster already had the load.

@@ -11,7 +11,7 @@ use super::index_survey::{IndexSurvey, Surveyor};
 use super::{AdminRequest, Client};
 use crate::error::{Error, ErrorKind};
 use crate::notice::Notice;
-use wire::{BucketChange, Confirmation, FailureCode, IndexDefinition, Kind};
+use wire::{BucketChange, Confirmation, IndexDefinition, Kind};
 
 /// The creation of an index from its definition, as [`Client::create_index`] does it.
 #[doc(hidden)]
@@ -45,20 +45,10 @@ impl IndexCreation<'_> {
             Err(_) if self.is_known_anywhere().await => IndexSurvey::default(),
             Err(error) => return Err(error),
         };
-        if survey.lacking.is_some() {
-            let change = BucketChange::DefineIndexLackingDefaults(self.index.clone());
-            match self.change(change).await {
-                Err(error)
-                    if error
-                        .code()
-                        .is_some_and(|code| BEFORE_FORMAT_9.contains(code)) =>
-                {
-                    unchecked = Some(OLD_FORMAT);
-                }
-                confirmed => return Ok((confirmed?, survey)),
-            }
-        }
-        let change = BucketChange::declaring(self.index.clone());
+        let change = match survey.lacking {
+            Some(_) => BucketChange::DefineIndexLackingDefaults(self.index.clone()),
+            None => BucketChange::DefineIndex(self.index.clone()),
+        };
         let confirmation = self.change(change).await?;
         if let Some(reason) = unchecked.filter(|_| confirmation.is_new) {
             self.client.core.listener.report(&Notice::UncheckedIndex {
@@ -128,13 +118,6 @@ impl IndexCreation<'_> {
     }
 }
 
-/// The refusals of a node of 0.6.0, and of a later node before `starling upgrade finish`.
-const BEFORE_FORMAT_9: [FailureCode; 2] = [
-    FailureCode::UNKNOWN_REQUEST,
-    FailureCode::UPGRADE_NOT_FINISHED,
-];
 /// How long a node that is down can delay the refusal of an index.
 const PATIENCE: Duration = Duration::from_secs(2);
 const NO_RIGHT: &str = "this client lacks the right `read`, so it has not checked the values";
-const OLD_FORMAT: &str = "documents lack the field, which the cluster can record only after \
-    `starling upgrade finish`";

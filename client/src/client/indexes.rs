@@ -60,7 +60,7 @@ impl Client {
     /// Declares a copy of an existing index, as a restore does. Unlike
     /// [`create_index`](Self::create_index), this does not look at the documents.
     pub fn define_index(&self, bucket: &str, index: IndexDefinition) -> AdminRequest<Confirmation> {
-        self.change_bucket(bucket, BucketChange::declaring(index))
+        self.change_bucket(bucket, BucketChange::DefineIndex(index))
     }
 
     /// Drops an index, and keeps the documents. `field` is the [name](NewIndex::named) of the
@@ -151,9 +151,6 @@ impl NewIndex {
     /// Orders the documents of each partition key separately, so that a find [within
     /// one](crate::Within::find) can take a range or a prefix, and returns its hits in the order of
     /// their values. The index refuses finds without a partition key.
-    ///
-    /// Such an index needs a finished upgrade. Programs of 0.6.0 neither list it, nor back it up,
-    /// nor restore it.
     pub fn within_partition_key(mut self) -> Self {
         self.is_within_partition_key = true;
         self

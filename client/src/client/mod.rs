@@ -8,7 +8,6 @@ mod builder;
 mod index_creation;
 mod index_survey;
 mod indexes;
-mod older_nodes;
 mod quorums;
 mod url;
 

@@ -137,12 +137,11 @@ async fn calls_whose_connection_ends_need_no_budget() {
 }
 
 #[tokio::test]
-async fn a_refusing_port_ends_the_grace_if_the_next_owner_agrees_or_cannot_knock() {
+async fn a_refusing_port_ends_the_grace_if_the_next_owner_agrees() {
     for (knock, is_gone) in [
-        (Some(KnockResult::Refused), true),
-        (None, true),
-        (Some(KnockResult::Answered), false),
-        (Some(KnockResult::Unanswered), false),
+        (KnockResult::Refused, true),
+        (KnockResult::Answered, false),
+        (KnockResult::Unanswered, false),
     ] {
         let scene = Scene::new(Duration::ZERO).await;
         let next = scene.client.owners("counters", scene.key_of("counters", 0))[1].node;

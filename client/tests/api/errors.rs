@@ -4,8 +4,9 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use crate::api::authority::Authority;
-use crate::api::fake::{Action, FakeCluster};
+use crate::api::fake::{Action, FakeCluster, read};
 use starling::transport::Limits;
+use starling::wire::State;
 use starling::{Client, ErrorKind, Outcome, Tls};
 
 fn cluster() -> FakeCluster {
@@ -17,6 +18,37 @@ fn quick() -> Limits {
         connect_timeout: Duration::from_millis(200),
         ..Limits::default()
     }
+}
+
+#[tokio::test]
+async fn a_cluster_below_format_9_is_refused_with_advice() {
+    let fake = cluster();
+    for format in [0, 8] {
+        fake.nodes.iter().for_each(|node| node.set_format(format));
+        let refusal = fake.builder().connect().await.unwrap_err();
+        assert_eq!(refusal.kind(), ErrorKind::Setup);
+        assert!(refusal.to_string().contains("upgrade finish"), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn a_lazy_client_refuses_such_a_cluster_only_until_its_upgrade_is_finished() {
+    let fake = FakeCluster::start(1, |_, _| read(State::Value(Vec::new()), b""));
+    fake.nodes[0].set_format(8);
+    let values = fake.builder().connect_lazy().unwrap().bucket("values");
+    let get = || values.get("key").timeout(Duration::from_millis(100));
+    let refusal = loop {
+        let error = get().await.unwrap_err();
+        // This is the error while no seed has answered.
+        if error.kind() != ErrorKind::Unreachable {
+            break error;
+        }
+    };
+    assert!(refusal.to_string().contains("upgrade finish"), "{refusal}");
+    assert!(fake.nodes[0].requests().is_empty());
+
+    fake.nodes[0].set_format(9);
+    assert!(values.get("key").await.unwrap().siblings().is_empty());
 }
 
 #[tokio::test]

@@ -69,8 +69,10 @@ struct FakeState {
     pings: usize,
     /// The nodes that this one reports as unreachable.
     unreachable: Vec<u64>,
-    /// What this node finds when it knocks. `None` for a node that does not know the request.
-    knock: Option<KnockResult>,
+    /// What this node finds when it knocks.
+    knock: KnockResult,
+    /// The format that this node reports.
+    format: u8,
 }
 
 impl FakeCluster {
@@ -240,7 +242,8 @@ impl FakeNode {
             topology_requests: 0,
             pings: 0,
             unreachable: Vec::new(),
-            knock: Some(KnockResult::Refused),
+            knock: KnockResult::Refused,
+            format: 9,
         };
         let state = Arc::new(Mutex::new(state));
         tokio::spawn(accept(Arc::clone(&endpoint), Arc::clone(&state)));
@@ -275,8 +278,12 @@ impl FakeNode {
         self.lock().unreachable = nodes.iter().map(|node| node.0).collect();
     }
 
-    pub(crate) fn set_knock(&self, result: Option<KnockResult>) {
+    pub(crate) fn set_knock(&self, result: KnockResult) {
         self.lock().knock = result;
+    }
+
+    pub(crate) fn set_format(&self, format: u8) {
+        self.lock().format = format;
     }
 
     /// Makes the node return an invalid topology, so that all probes of it fail.
@@ -317,19 +324,20 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
             Action::Reply(Response::Topology(state.topology.clone()))
         }
         Request::Unreachable => Action::Reply(Response::Unreachable(state.unreachable.clone())),
-        Request::Knock { .. } => match state.knock {
-            Some(result) => Action::Reply(Response::Knocked(result)),
-            None => failed(FailureKind::BadRequest, Outcome::NotApplied),
-        },
+        Request::Knock { .. } => Action::Reply(Response::Knocked(state.knock)),
+        // The client then reads each key alone, so a script needs to know only such reads.
+        Request::ReadMany(many) => {
+            Action::Reply(Response::ReadMany(vec![None; 1 + many.others.len()]))
+        }
         Request::Forming => Action::Reply(Response::Forming(Forming {
             map_digest: Some(
                 BuildHasherDefault::<DefaultHasher>::new().hash_one(&state.topology.layout),
             ),
             id: FormingId(1),
             has_met_another: false,
-            accepts_finished: true,
-            accepts_background: true,
-            format: 8,
+            reserved_1: false,
+            reserved_2: false,
+            format: state.format,
         })),
         request => {
             let (request, is_in_session) = without_session(request);

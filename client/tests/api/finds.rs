@@ -1,13 +1,9 @@
-//! Tests of finds within a partition key: which owners they ask, and what older owners cause.
+//! Tests of finds within a partition key: which owners they ask.
 
-use crate::api::fake::{Action, FakeCluster, failure};
+use crate::api::fake::{Action, FakeCluster};
 use ring::NodeId;
-use starling::wire::{
-    CandidatePage, Failure, FailureKind, FindBasis, FindResponse, Request, Response,
-};
-use starling::{
-    Client, Error, FailureCode, IndexDefinition, IndexOrder, IndexedValue, Outcome, ValueOrder,
-};
+use starling::wire::{CandidatePage, FindBasis, FindResponse, Request, Response};
+use starling::{Client, Error, IndexOrder};
 
 /// Answers as an owner without candidates.
 fn no_candidates(_: &Request) -> Action {
@@ -31,19 +27,6 @@ fn no_candidates(_: &Request) -> Action {
         page,
         is_stale: false,
     })))
-}
-
-fn as_0_6_0(request: &Request) -> Action {
-    Action::Reply(match request {
-        Request::IndexDefinitions {
-            includes_within: false,
-            ..
-        } => Response::IndexDefinitions(Vec::new()),
-        _ => Response::Failed(Failure {
-            code: Some(FailureCode::UNKNOWN_REQUEST),
-            ..failure(FailureKind::BadRequest, Outcome::NotApplied)
-        }),
-    })
 }
 
 async fn count(client: &Client) -> Result<u32, Error> {
@@ -72,24 +55,4 @@ async fn a_find_asks_r_owners_and_leaves_one_that_hangs() {
         assert_eq!(count(&client).await.unwrap(), 0);
     }
     assert!(requests(asked[0]) - before < 10);
-}
-
-#[tokio::test]
-async fn owners_of_0_6_0_are_passed_over_or_named_as_the_cause() {
-    let fake = FakeCluster::start(3, |_, request| no_candidates(request));
-    let client = fake.client().await;
-    let owners = owners(&client);
-    fake.node(owners[0]).respond(as_0_6_0);
-    assert_eq!(count(&client).await.unwrap(), 0);
-    fake.node(owners[1]).respond(as_0_6_0);
-    let refusal = count(&client).await.unwrap_err().to_string();
-    assert!(refusal.contains("runs 0.6.0"), "{refusal}");
-
-    fake.node(owners[2]).respond(as_0_6_0);
-    assert_eq!(client.index_definitions("maps").await.unwrap(), []);
-    let text = IndexedValue::Whole(ValueOrder::Text);
-    let mut index = IndexDefinition::new(None, "author".parse().unwrap(), text);
-    index.is_within_partition_key = true;
-    let refusal = client.define_index("maps", index).await.unwrap_err();
-    assert!(refusal.to_string().contains("upgrade finish"), "{refusal}");
 }

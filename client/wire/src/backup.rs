@@ -12,13 +12,11 @@ use super::{
 /// A request of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupRequest {
-    /// Returns all buckets, with only their plain indexes.
-    Buckets,
     /// Returns the next page of a partition.
     Read(BackupRead),
     /// Returns all buckets with all indexes.
     BucketsWithDefinitions,
-    /// Returns the revoked keys. Nodes of 0.6.0 do not know this request.
+    /// Returns the revoked keys.
     RevokedKeys,
 }
 
@@ -79,8 +77,7 @@ pub struct BackupBucket {
     /// The bucket's ordinary indexes that are not plain.
     #[serde(default)]
     pub definitions: Vec<IndexDefinition>,
-    /// The bucket's indexes within partition keys. Among the others, 0.6.0 would restore them as
-    /// ordinary indexes.
+    /// The bucket's indexes within partition keys. Manifests store them apart from the others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes_within: Vec<IndexDefinition>,
 }
@@ -152,7 +149,7 @@ pub struct LoadRequest {
     #[serde(default)]
     pub ttls_ms: Vec<u64>,
     /// Whether each key is subject to the limits on siblings and to the quota of requests, like a
-    /// write of its own. A restore is not. Nodes know this field from format 9 on.
+    /// write of its own. A restore is not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_plain: bool,
 }

@@ -49,16 +49,15 @@ pub enum BucketChange {
     EmptyAcceptingMissingOwners(OperationId),
     /// Like `Drop`, although owners that do not answer may go on serving the keys.
     DropAcceptingMissingOwners(OperationId),
-    /// Declares a plain index, or confirms an equal index.
+    /// Like `DefineIndex`, for a plain index. Clients of 0.7.0 send this.
     CreateIndex(Index),
     /// Removes the index of this name, if there is one.
     DropIndex(FieldPath),
-    /// Like `CreateIndex`, for any index.
+    /// Declares an index, or confirms an equal index.
     DefineIndex(IndexDefinition),
-    /// Like `DefineIndex`, and records for a new index that documents lack its field. It needs
-    /// format 9.
+    /// Like `DefineIndex`, and records for a new index that documents lack its field.
     DefineIndexLackingDefaults(IndexDefinition),
-    /// Ends that record, because the documents store their defaults. Nodes of 0.6.0 refuse this.
+    /// Ends that record, because the documents store their defaults.
     ConfirmDefaults(IndexDefinition),
 }
 
@@ -81,14 +80,6 @@ impl BucketChange {
         }
     }
 
-    /// Returns the change that declares an index, in the oldest form that can express it.
-    #[must_use]
-    pub fn declaring(index: IndexDefinition) -> Self {
-        index
-            .to_plain()
-            .map_or(Self::DefineIndex(index), Self::CreateIndex)
-    }
-
     /// Returns the index that the change declares.
     #[must_use]
     pub fn declared_index(&self) -> Option<IndexDefinition> {
@@ -99,13 +90,6 @@ impl BucketChange {
             }
             _ => None,
         }
-    }
-
-    /// Returns whether the change declares an index within partition keys, which needs format 9.
-    #[must_use]
-    pub fn declares_index_within(&self) -> bool {
-        self.declared_index()
-            .is_some_and(|index| index.is_within_partition_key)
     }
 
     /// Returns whether the change deletes the bucket itself.

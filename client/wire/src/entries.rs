@@ -1,15 +1,14 @@
 //! Pages of a bucket's keys with their contents, which save a request for each key.
 //!
 //! A page shows each key as a read with the same r would. Pages and [listings](KeysRequest) accept
-//! each other's cursors, so a listing continues with pages when an upgrade is finished.
+//! each other's cursors.
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::{Content, Key, KeysRequest, Kind, ReadResponse};
 
-/// Lists keys in one partition of the ring, with their contents. Not for strong buckets. Needs
-/// format 9, because owners of 0.6.0 cannot read such a page.
+/// Lists keys in one partition of the ring, with their contents. Not for strong buckets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntriesRequest {
     /// The bucket, the position and the quorum.

@@ -19,7 +19,7 @@ pub enum Pick {
     AnyOther(Vec<ByteBuf>),
     /// The first and the last entries of the field, which holds elements, items or registers. No
     /// other pick may select a part of the field, and an excerpt has at most one such pick. Only
-    /// reads accept it, from format 9 on.
+    /// reads accept it.
     Ends {
         /// The field.
         path: Vec<ByteBuf>,
@@ -30,7 +30,7 @@ pub enum Pick {
     },
     /// The number of the field's elements, items or names. Several such picks give one number, in
     /// which equal names count once. The answer has it as the counter [`COUNT_FIELD`], and its
-    /// fingerprint is that of the whole key. Only reads accept it, from format 9 on.
+    /// fingerprint is that of the whole key. Only reads accept it.
     Count(Vec<ByteBuf>),
     /// A [count](Self::Count) that also ranks the counted registers: by their *score*, the
     /// big-endian `f64` that begins each value, and then by their other bytes. The answer has the
@@ -72,13 +72,12 @@ pub enum Requirement {
     Exists,
     /// The register's value has this [hash](hash_of_value). With `None`, the register has no value.
     Register(Vec<ByteBuf>, Option<u64>),
-    /// The counter's value is in this range. Nodes of 0.6.0 refuse this.
+    /// The counter's value is in this range.
     Counter(Vec<ByteBuf>, RangeInclusive<i64>),
     /// The key is a value without an expiry, or its bucket has a rule for expiry. Otherwise the
-    /// failure has the code [`VALUE_EXPIRES`](crate::FailureCode::VALUE_EXPIRES). Nodes of 0.6.0
-    /// refuse this.
+    /// failure has the code [`VALUE_EXPIRES`](crate::FailureCode::VALUE_EXPIRES).
     NoOwnExpiry,
-    /// The field exists. Nodes of 0.6.0 refuse this.
+    /// The field exists.
     Present(Vec<ByteBuf>),
 }
 
@@ -102,9 +101,9 @@ impl Pick {
         matches!(self, Self::Count(_) | Self::Ranked { .. })
     }
 
-    /// Returns whether nodes refuse the pick until the upgrade from 0.6.0 is finished.
+    /// Returns whether only reads accept the pick.
     #[must_use]
-    pub fn needs_format_9(&self) -> bool {
+    pub fn is_only_for_reads(&self) -> bool {
         self.is_count() || matches!(self, Self::Ends { .. })
     }
 }

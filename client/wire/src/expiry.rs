@@ -35,7 +35,7 @@ pub enum Expiry {
     /// The key does not expire.
     Never,
     /// The put of a value expires when the value that it replaces would have, in any bucket. A new
-    /// key gets the bucket's default. Nodes of 0.6.0 refuse this.
+    /// key gets the bucket's default.
     Keep,
 }
 

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::Key;
 
 /// A failed request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// The category of the failure.
     pub kind: FailureKind,
@@ -19,8 +19,10 @@ pub struct Failure {
     /// How long to wait before trying again, in milliseconds. 0 if unknown.
     pub retry_after_ms: u32,
     /// The exact cause, where the kind has several that programs need to tell apart.
+    #[serde(default)]
     pub code: Option<FailureCode>,
     /// The key at which a scan has failed, if the scan can continue behind that key.
+    #[serde(default)]
     pub key: Option<Box<Key>>,
 }
 
@@ -153,51 +155,4 @@ pub enum FailureKind {
     SessionLost,
     /// The client lacks a right, or its key was revoked.
     Denied,
-}
-
-/// A [`Failure`] as it arrives. Nodes of 0.6.0 send [`FailureKind::Denied`] as a bad request with
-/// the code [`FailureCode::DENIED`].
-#[derive(Deserialize)]
-struct FailureRecord {
-    kind: FailureKind,
-    outcome: Outcome,
-    message: String,
-    retry_after_ms: u32,
-    #[serde(default)]
-    code: Option<FailureCode>,
-    #[serde(default)]
-    key: Option<Box<Key>>,
-}
-
-impl<'de> Deserialize<'de> for Failure {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let record = FailureRecord::deserialize(deserializer)?;
-        Ok(Self {
-            kind: match record.code == Some(FailureCode::DENIED) {
-                true => FailureKind::Denied,
-                false => record.kind,
-            },
-            outcome: record.outcome,
-            message: record.message,
-            retry_after_ms: record.retry_after_ms,
-            code: record.code,
-            key: record.key,
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Failure, FailureCode, FailureKind};
-
-    #[test]
-    fn a_denial_by_a_node_of_0_6_0_is_recognised() {
-        let sent = b"\x01\x85\xa4kind\xaaBadRequest\xa7outcome\xaaNotApplied\xa7message\xa2no\
-                     \xaeretry_after_ms\x00\xa4code\xa6denied";
-        let Failure { kind, code, .. } = crate::decode_response(sent).unwrap();
-        assert_eq!(
-            (kind, code),
-            (FailureKind::Denied, Some(FailureCode::DENIED))
-        );
-    }
 }

@@ -68,19 +68,19 @@ pub struct FindRequest {
     pub r: Option<u8>,
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
-    /// `None` if the client knows only plain indexes.
+    /// Further conditions, and the direction. `None` stands for their defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extension: Option<FindExtension>,
 }
 
-/// The part of a [`FindRequest`] that clients before 0.6.0 do not send.
+/// The leading values, the direction and the partition key of a [`FindRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindExtension {
     /// The values of the first members of a compound index. `None` for a missing member.
     pub leading: Vec<Option<ByteBuf>>,
     /// Whether the greatest position comes first.
     pub is_descending: bool,
-    /// The only partition key to search. Nodes of 0.6.0 refuse this field.
+    /// The only partition key to search.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub within: Option<ByteBuf>,
 }

@@ -7,8 +7,8 @@
 /// The bit in the first byte of a token which says that a fingerprint follows.
 pub const FINGERPRINTED: u8 = 0x10;
 
-/// A bit in the first byte of every fingerprinted token. Without it, a client of 0.6.0 refuses to
-/// update a document.
+/// A bit without a meaning, which releases up to 0.7.0 set in the first byte of fingerprinted
+/// tokens. Programs store tokens, so nodes accept it.
 pub const HAS_FORMAT_7: u8 = 0x20;
 
 /// The fingerprint of a key without visible versions.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use ring::FormingId;
 
-/// The answering node's forming and capabilities.
+/// The answering node's forming and format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forming {
     /// The forming's id, which is constant while the node's process runs.
@@ -17,17 +17,17 @@ pub struct Forming {
     /// Whether the node has recently met a node of another forming. A client's seeds may then lead
     /// to both formings.
     pub has_met_another: bool,
-    /// Always true. Otherwise clients of 0.6.0 report no [finished](crate::Finished) operations.
+    /// Unused. Messages are arrays, so this keeps `map_digest` where 0.7.0 reads it.
     #[serde(default)]
-    pub accepts_finished: bool,
+    pub reserved_1: bool,
     /// A hash that changes whenever the map of some client does.
     #[serde(default)]
     pub map_digest: Option<u64>,
-    /// Always true. Otherwise clients of 0.6.0 do not [mark](crate::Markers) background work.
+    /// Unused. This keeps `format` where 0.7.0 reads it.
     #[serde(default)]
-    pub accepts_background: bool,
+    pub reserved_2: bool,
     /// The format that the cluster has turned on, which every node with a role supports. 0 from
-    /// nodes of 0.6.0.
+    /// nodes before 0.7.0, so that a client can tell why it refuses their cluster.
     #[serde(default)]
     pub format: u8,
 }

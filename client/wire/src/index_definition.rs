@@ -41,7 +41,7 @@ pub struct IndexDefinition {
     pub value: IndexedValue,
     /// Whether the index orders the documents of each partition key separately. Such an index
     /// serves only finds within one partition key.
-    // Clients of 0.6.0 would ignore this field, so nodes never send them such an index.
+    // Left out while false, as in 0.7.0: the digest of the agreed state covers these bytes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_within_partition_key: bool,
 }

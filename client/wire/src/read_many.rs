@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::limits::at_most;
 use super::{Key, LimitError, ReadRequest};
 
-/// Reads several keys of a bucket in the same way. Needs format 9.
+/// Reads several keys of a bucket in the same way.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadManyRequest {
     /// The read of the first key: of its whole state, an element or an excerpt.

@@ -1,7 +1,6 @@
 //! The requests that clients send to nodes.
 
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::access::AccessRequest;
@@ -189,11 +188,11 @@ pub enum Request {
     IndexDefinitions {
         /// The bucket's name.
         name: String,
-        /// Whether the client knows indexes within partition keys. Nodes of 0.6.0 refuse this.
+        /// Always true. Otherwise a node of 0.7.0 leaves out the indexes within partition keys.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         includes_within: bool,
     },
-    /// Finds out whether another member still runs. Nodes of 0.6.0 do not know this request.
+    /// Finds out whether another member still runs.
     Knock {
         /// The member's node id.
         node: u64,
@@ -262,7 +261,7 @@ pub struct ReadRequest {
     #[serde(default)]
     pub precedes_removal: bool,
     /// How durable the state that a monotonic read returns must be. `None` for the bucket's
-    /// default. Nodes of 0.6.0 refuse this field.
+    /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
 }
@@ -310,7 +309,7 @@ pub struct Page {
 }
 
 /// Reads the keys with one partition key, in order of their sort keys.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanRequest {
     /// The bucket's name.
     pub bucket: String,
@@ -327,35 +326,9 @@ pub struct ScanRequest {
     /// The regions in which the quorum is needed.
     #[serde(default)]
     pub scope: Scope,
-    /// Whether to leave out the states and contexts of the keys. Nodes of 0.6.0 refuse this field.
+    /// Whether to leave out the states and contexts of the keys.
     #[serde(default)]
     pub only_keys: bool,
-}
-
-/// Leaves out the last fields while they have their defaults. `skip_serializing_if` would move
-/// `only_keys` into the place of a skipped `scope`.
-impl Serialize for ScanRequest {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let length = match (self.only_keys, self.scope.is_local()) {
-            (false, true) => 6,
-            (false, false) => 7,
-            (true, _) => 8,
-        };
-        let mut fields = serializer.serialize_struct("ScanRequest", length)?;
-        fields.serialize_field("bucket", &self.bucket)?;
-        fields.serialize_field("kind", &self.kind)?;
-        fields.serialize_field("partition", &self.partition)?;
-        fields.serialize_field("page", &self.page)?;
-        fields.serialize_field("r", &self.r)?;
-        fields.serialize_field("timeout_ms", &self.timeout_ms)?;
-        if self.only_keys || !self.scope.is_local() {
-            fields.serialize_field("scope", &self.scope)?;
-        }
-        if self.only_keys {
-            fields.serialize_field("only_keys", &self.only_keys)?;
-        }
-        fields.end()
-    }
 }
 
 /// Lists the keys of a bucket in one partition of the ring, in no particular order. The node reads

@@ -116,13 +116,6 @@ impl Change {
         fewer.map(|fewer| self.edits = fewer).is_some()
     }
 
-    /// Leaves out the guards of entries, which 0.6.0 does not know. Returns whether there were any.
-    pub(super) fn drop_guards_of_entries(&mut self) -> bool {
-        let count = self.requirements.len();
-        self.requirements.retain(|it| !is_of_entry(it));
-        self.requirements.len() < count
-    }
-
     /// `expiry` sets the time to live of a document that stays.
     pub(super) fn to_draft(&self, expiry: Option<&Edit>) -> Draft {
         let mut edits = self.edits.clone();

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Document;
-use super::refusals::{is_unknown_guard, not_found};
+use super::refusals::not_found;
 use super::rounds::Rounds;
 use crate::error::Error;
 use crate::field::Arithmetic;
@@ -136,9 +136,6 @@ impl<'a, T: Serialize + DeserializeOwned + Send + 'static, O: 'a> IntoFuture
                 }
                 match rounds.write(change).await {
                     Ok(_) => return Ok((self.finish)(value)),
-                    Err(error) if is_unknown_guard(&error) && !self.is_conditional => {
-                        self.is_conditional = true;
-                    }
                     Err(error) => rounds.handle_failure(error).await?,
                 }
             }

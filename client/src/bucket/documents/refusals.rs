@@ -84,11 +84,6 @@ fn with_suspects(error: Error, suspects: &[&Change], is_missing: bool) -> Error 
     error.reworded_as(Error::local(kind, message))
 }
 
-/// Returns whether a node of 0.6.0 has refused the guard of a counter or an entry.
-pub(super) fn is_unknown_guard(error: &Error) -> bool {
-    error.code() == Some(&FailureCode::UNKNOWN_REQUEST) && error.outcome() == Outcome::NotApplied
-}
-
 pub(super) fn not_found(KeyTarget { bucket, key, .. }: &KeyTarget) -> Error {
     let message = format!(
         "document {key} does not exist in bucket {bucket}; nothing was written: create it first"

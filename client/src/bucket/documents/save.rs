@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 
 use super::attempts::Attempts;
 use super::change::Change;
-use super::refusals::{explained, is_unknown_guard, unsettled};
+use super::refusals::{explained, unsettled};
 use crate::answers::{Batched, ReadAnswer, Written};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, OperationFuture};
@@ -126,7 +126,7 @@ impl Save {
         let began = self.target.client.clock().uptime();
         let mut result = self.send(None, deadline).await;
         while let Err(error) = &result
-            && (self.drop_guards_of_entries(error) || self.drop_defaults(error))
+            && self.drop_defaults(error)
         {
             result = self.send(None, deadline).await;
         }
@@ -203,15 +203,6 @@ impl Save {
         let changes = self.changes.iter_mut().flatten().filter(|_| is_refused);
         changes.fold(false, |has_fewer, change| {
             change.drop_defaults() | has_fewer
-        })
-    }
-
-    /// Returns whether the write can be tried again without the guards that 0.6.0 refuses.
-    fn drop_guards_of_entries(&mut self, error: &Error) -> bool {
-        let is_refused = is_unknown_guard(error);
-        let changes = self.changes.iter_mut().flatten().filter(|_| is_refused);
-        changes.fold(false, |has_fewer, change| {
-            change.drop_guards_of_entries() | has_fewer
         })
     }
 

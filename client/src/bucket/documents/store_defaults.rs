@@ -42,11 +42,11 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     /// Run it once all writers have the field. It keeps each expiry, and is safe to repeat. It
     /// needs the rights `read` and `write`, and `manage` to end the refusals.
     ///
-    /// Only a new index records that documents lack the field, and only in a cluster whose upgrade
-    /// is finished. So no later write or restore stops the finds of a running program. Run this job
-    /// yourself if older documents arrive later, or after restoring a bucket whose index had that
-    /// record. With the record, a typed find fails if the field's default meets its condition or is
-    /// generated, or if the field has an `alias`. A default of `None` refuses no find.
+    /// Only a new index records that documents lack the field. So no later write or restore stops
+    /// the finds of a running program. Run this job yourself if older documents arrive later, or
+    /// after restoring a bucket whose index had that record. With the record, a typed find fails if
+    /// the field's default meets its condition or is generated, or if the field has an `alias`. A
+    /// default of `None` refuses no find.
     ///
     /// # Errors
     /// If a request fails, or a document without the field cannot be read as `T`. The stored
@@ -95,7 +95,7 @@ impl<'a> Job<'a> {
         let (details, has_key_expiry) = details.await?;
         let request = Request::IndexDefinitions {
             name: bucket_name(),
-            includes_within: bucket.target("").client.has_format_9(),
+            includes_within: true,
         };
         let indexes = ask(bucket, request, |response| match response {
             Response::IndexDefinitions(indexes) => Some(indexes),
@@ -277,11 +277,7 @@ impl<'a> Job<'a> {
         let confirmed = ask(self.bucket, request, |response| {
             matches!(response, Response::Confirmed(_)).then_some(())
         });
-        match confirmed.await {
-            // A cluster with nodes of 0.6.0 records no missing defaults.
-            Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => Ok(()),
-            confirmed => confirmed,
-        }
+        confirmed.await
     }
 }
 

@@ -133,11 +133,7 @@ impl<T> Query<T> {
     /// Makes the read stand for a write that is not made again: the state that it returns is as
     /// durable as that write had to be.
     pub(crate) fn confirming(mut self, durability: Option<Durability>) -> Self {
-        let map = self.target.client.map();
-        let usual = map.bucket(&self.target.bucket).map(|it| it.durability);
-        // Nodes of 0.6.0 refuse the field, so it is sent only where the default is too weak.
-        self.durability =
-            durability.filter(|&asked| asked == Durability::Synced && usual != durability);
+        self.durability = durability;
         self.monotonic()
     }
 

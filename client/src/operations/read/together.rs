@@ -63,7 +63,8 @@ impl<T> Query<T> {
 
     fn may_share(&self) -> bool {
         matches!(self.part, Part::Whole | Part::Element(_) | Part::Excerpt(_))
-            && self.target.client.has_format_9()
+            // Until a client has connected, it does not know which keys have the same owners.
+            && !self.target.client.map().is_placeholder()
             && self.target.session.is_none()
             && !self.is_local
             && self.node.is_none()

@@ -42,8 +42,7 @@ impl<T> Scan<Entry<T>> {
     /// Counts the remaining keys of the range, and stops at `limit`. An unreadable key counts too.
     ///
     /// The nodes read the keys as for a page, but send only their sort keys to the client. Values
-    /// are sent only for a key that is too large for a page, and until an upgrade from 0.6.0 is
-    /// finished.
+    /// are sent only for a key that is too large for a page.
     ///
     /// # Errors
     /// As for a read.
@@ -52,9 +51,6 @@ impl<T> Scan<Entry<T>> {
         let Some((kind, _)) = self.read_alone else {
             return Err(Error::local(ErrorKind::BadRequest, NO_KEYS));
         };
-        // Only a connected client knows whether the nodes can leave out the values.
-        let client = &self.target.client;
-        client.wait_until_connected(self.timeout).await?;
         let mut keys = Scan {
             page: Page {
                 limit: DEFAULT_PAGE,

@@ -1,7 +1,5 @@
 //! The sources of scans: how each kind of scan requests and decodes a page.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use super::{Entry, PageReader, PageRequest, Scan};
@@ -28,7 +26,6 @@ impl<T: 'static> Scan<Entry<T>> {
         only_keys: bool,
         finish: fn(ReadAnswer) -> Result<T, Error>,
     ) -> Self {
-        let client = Arc::clone(&target.client);
         let bucket = target.bucket.clone();
         let partition = target.key.partition.clone();
         let request: PageRequest = Box::new(move |page, r, scope| {
@@ -40,7 +37,7 @@ impl<T: 'static> Scan<Entry<T>> {
                 r,
                 scope,
                 timeout_ms: 0,
-                only_keys: only_keys && client.has_format_9(),
+                only_keys,
             })
         });
         let to_entry = move |answer: ReadAnswer| {
@@ -85,7 +82,7 @@ impl<T: 'static> Scan<Entry<T>> {
 }
 
 impl Scan<Entry<()>> {
-    /// Scans keys without their contents, which nodes leave out from format 9 on.
+    /// Scans keys without their contents.
     pub(super) fn of_bare_keys(target: KeyTarget, kind: Kind) -> Self {
         Self::of_pages(target, kind, true, |_| Ok(()))
     }

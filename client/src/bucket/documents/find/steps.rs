@@ -149,9 +149,6 @@ impl<T: 'static> Find<T> {
 
     /// Replaces the refusal of a node where the client knows the cause better.
     fn explain(&self, error: Error) -> Error {
-        if self.within.is_some() && error.code() == Some(&FailureCode::UNKNOWN_REQUEST) {
-            return error.reworded_as(refusal(OLDER_OWNER));
-        }
         // Creating the missing index would not help if no index can hold the field.
         let problem = match (self.document_type, &self.name) {
             (Some(document), Ok(name)) if error.code() == Some(&FailureCode::UNKNOWN_INDEX) => {
@@ -220,7 +217,5 @@ fn timed_out(timeout: Duration, rejected: usize) -> Error {
     Error::local(ErrorKind::Timeout, message)
 }
 
-const OLDER_OWNER: &str = "an owner of the partition key runs 0.6.0, which cannot find within one; \
-    upgrade all nodes, and until then find in the whole bucket";
 /// A few stale candidates then cost no second request, and the last page is known as such.
 const SPARE_CANDIDATES: usize = 4;

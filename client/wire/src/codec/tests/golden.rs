@@ -1,4 +1,4 @@
-//! Encoded messages of 0.6.0. Both releases must read what the other one writes.
+//! Encoded messages of 0.7.0. Both releases must read what the other one writes.
 
 use std::fmt::Debug;
 
@@ -225,61 +225,58 @@ fn ring_report() -> Response {
     }))
 }
 
-/// Checks that the bytes of 0.6.0 mean `message`. 0.6.0 omitted some empty fields at the end, which
-/// it also reads, so `sent` may differ.
-fn assert_golden<T>(message: &T, of_0_6_0: &str, sent: Option<&str>)
+/// Checks that `message` is written as these bytes, and read from them.
+fn assert_golden<T>(message: &T, golden: &str)
 where
     T: Serialize + DeserializeOwned + PartialEq + Debug,
 {
-    let sent = sent.unwrap_or(of_0_6_0);
-    assert_eq!(HEXLOWER.encode(&encoded(message)), sent);
-    for golden in [of_0_6_0, sent] {
-        let bytes = HEXLOWER.decode(golden.as_bytes()).unwrap();
-        assert_eq!(decode::<T>(&bytes).as_ref(), Ok(message));
-    }
+    assert_eq!(HEXLOWER.encode(&encoded(message)), golden);
+    assert_eq!(decoded::<T>(golden), *message);
+}
+
+fn decoded<T: DeserializeOwned>(golden: &str) -> T {
+    decode(&HEXLOWER.decode(golden.as_bytes()).unwrap()).unwrap()
 }
 
 #[test]
 fn the_bytes_do_not_change() {
-    assert_golden(&read_request(), GOLDEN_READ, Some(FULL_READ));
-    assert_golden(&write_request(), GOLDEN_WRITE, Some(FULL_WRITE));
-    assert_golden(&scan_request(), GOLDEN_SCAN, None);
-    assert_golden(&keys_request(), GOLDEN_KEYS, None);
-    assert_golden(&scan_response(), GOLDEN_SCANNED, None);
-    assert_golden(&keys_response(), GOLDEN_LISTED, None);
-    assert_golden(&Request::Topology, GOLDEN_TOPOLOGY, None);
-    assert_golden(&write_response(), GOLDEN_WRITTEN, None);
-    assert_golden(&failure(), GOLDEN_FAILED, Some(FULL_FAILED));
-    assert_golden(&Request::NodeStatus, GOLDEN_ASKED, None);
-    assert_golden(&node_status(), GOLDEN_STATUS, None);
-    assert_golden(&ring_request(), GOLDEN_CHANGE, None);
-    assert_golden(&ring_report(), GOLDEN_RING, None);
+    assert_golden(&read_request(), GOLDEN_READ);
+    assert_golden(&write_request(), GOLDEN_WRITE);
+    assert_golden(&scan_request(), GOLDEN_SCAN);
+    assert_golden(&keys_request(), GOLDEN_KEYS);
+    assert_golden(&scan_response(), GOLDEN_SCANNED);
+    assert_golden(&keys_response(), GOLDEN_LISTED);
+    assert_golden(&Request::Topology, GOLDEN_TOPOLOGY);
+    assert_golden(&write_response(), GOLDEN_WRITTEN);
+    assert_golden(&failure(), GOLDEN_FAILED);
+    assert_golden(&Request::NodeStatus, GOLDEN_ASKED);
+    assert_golden(&node_status(), GOLDEN_STATUS);
+    assert_golden(&ring_request(), GOLDEN_CHANGE);
+    assert_golden(&ring_report(), GOLDEN_RING);
 }
 
-const FULL_READ: &str = concat!(
+#[test]
+fn a_scan_may_lack_its_last_fields() {
+    assert_eq!(decoded::<Request>(SHORT_SCAN), scan_request());
+}
+
+const GOLDEN_READ: &str = concat!(
     "0181a4526561649ca5757365727392c403616461c40091c40761646472657373a852656769737465",
     "7281a7456c656d656e74c4016502c2cd01f401c3a54c6f63616cc2",
 );
-const FULL_WRITE: &str = concat!(
+const GOLDEN_WRITE: &str = concat!(
     "0181a557726974659ea57374617473c4016b9197c40173929390a7436f756e74657281a9496e6372",
     "656d656e74fd9391c40474616773a44c69737481a6496e7365727493c40170c091c40169c40201ff",
     "c3c09090929201020328cdea60c0a653796e636564c3cd03e8c301a54c6f63616cc0",
 );
-const FULL_FAILED: &str = concat!(
+const GOLDEN_FAILED: &str = concat!(
     "0181a64661696c656496b051756f72756d4e6f745265616368656481b24170706c69656442656c6f",
     "7751756f72756d920102a26e6f00c0c0",
 );
-const GOLDEN_READ: &str = concat!(
-    "0181a4526561649aa5757365727392c403616461c40091c40761646472657373a852656769737465",
-    "7281a7456c656d656e74c4016502c2cd01f401c3",
-);
-const GOLDEN_WRITE: &str = concat!(
-    "0181a557726974659ca57374617473c4016b9194c40173929390a7436f756e74657281a9496e6372",
-    "656d656e74fd9391c40474616773a44c69737481a6496e7365727493c40170c091c40169c40201ff",
-    "c3929201020328cdea60c0a653796e636564c3cd03e8c301",
-);
+/// 0.7.0 reads this form of a scan, and writes the short one.
 const GOLDEN_SCAN: &str =
-    "0181a45363616e96a66f7264657273a34d6170c4016b95c40161c0c3c4016364c0cd01f4";
+    "0181a45363616e98a66f7264657273a34d6170c4016b95c40161c0c3c4016364c0cd01f4a54c6f63616cc2";
+const SHORT_SCAN: &str = "0181a45363616e96a66f7264657273a34d6170c4016b95c40161c0c3c4016364c0cd01f4";
 const GOLDEN_KEYS: &str = "0181a44b65797395a66f7264657273cd012cc001cd01f4";
 const GOLDEN_SCANNED: &str = concat!(
     "0181a75363616e6e6564939193c4017381a34d61709593c40161a34d617881a64e756d626572ff93",
@@ -290,10 +287,6 @@ const GOLDEN_SCANNED: &str = concat!(
 const GOLDEN_LISTED: &str = "0181a44b657973929192c4016bc40173c0";
 const GOLDEN_TOPOLOGY: &str = "01a8546f706f6c6f6779";
 const GOLDEN_WRITTEN: &str = "0181a75772697474656e9691c401630281a7436f756e74657207c30103";
-const GOLDEN_FAILED: &str = concat!(
-    "0181a64661696c656494b051756f72756d4e6f745265616368656481b24170706c69656442656c6f",
-    "7751756f72756d920102a26e6f00",
-);
 const GOLDEN_ASKED: &str = "01aa4e6f6465537461747573";
 const GOLDEN_STATUS: &str = concat!(
     "0181aa4e6f64655374617475739495c4010701a3313a301090c29194a96469736b5f66756c6ca177",
