@@ -9,8 +9,8 @@
 //!
 //! Compare [`Gate::format`] before storing or sending anything that the previous release would
 //! refuse or misunderstand. Nodes hear of the gate at different times, so each must read the new
-//! format before it writes it. Format 9 adds the requests for many keys, indexes within partition
-//! keys, and the note that an index lacks defaults.
+//! format before it writes it. While a version has no format of its own, the two numbers are equal,
+//! and nothing stands behind the gate.
 //!
 //! Data in a format before [`Gate::OLDEST`] is raised to that one when its node starts.
 
@@ -21,14 +21,14 @@ use serde::{Deserialize, Serialize};
 pub struct Gate {
     /// The format.
     pub format: u8,
-    /// When the cluster left format 2, or 0. It decides nothing, but nodes of 0.6.0 include it in
+    /// When the cluster left format 2, or 0. It decides nothing, but nodes of 0.7.0 include it in
     /// the digests that they compare.
     pub opened_ms: u64,
 }
 
 impl Gate {
-    /// The format of 0.6.0, and the oldest one that a running node uses.
-    pub const OLDEST: u8 = 8;
+    /// The format of 0.7.0, and the oldest one that a running node uses.
+    pub const OLDEST: u8 = 9;
     /// The newest format of this version.
     pub const SUPPORTED: u8 = 9;
 

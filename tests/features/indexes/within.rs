@@ -320,15 +320,6 @@ async fn check_tools(cluster: &Cluster) -> anyhow::Result<()> {
         let output = cluster.run_line(line).await?;
         output.expect(code, &[text]).context(line.to_owned())?;
     }
-    let as_of_0_6_0 = Request::IndexDefinitions {
-        name: BUCKET.to_owned(),
-        includes_within: false,
-    };
-    let listed = Raw::client(cluster).await?.ask(&as_of_0_6_0).await?;
-    ensure!(
-        matches!(&listed, Response::IndexDefinitions(all) if all.len() == 3),
-        "{listed:?}"
-    );
     Ok(())
 }
 

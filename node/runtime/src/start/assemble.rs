@@ -32,7 +32,7 @@ use crate::shard::{
 };
 use crate::spans::Exporter;
 use protocol::access::Lack;
-use protocol::cluster::{Hello, InitMember, Introduction};
+use protocol::cluster::{Gate, Hello, InitMember, Introduction};
 use protocol::control::{Control, ControlSetup};
 use protocol::coordinator::CoordinatorConfig;
 use protocol::repair::hints::HintConfig;
@@ -231,6 +231,7 @@ fn control_setup(opened: &Opened, started: &Started) -> ControlSetup {
         stored: opened.stored.clone(),
         is_restored: opened.last == store::LastShutdown::Restored,
         last_stamp: opened.past.stamp,
+        oldest_format: Gate::OLDEST,
         seed: opened.seed,
     }
 }

@@ -61,8 +61,8 @@ pub enum StartError {
     #[error(
         "node {name} is running with format {format}, which this version cannot work with; nothing \
          was started, and the data directory is unchanged: stop all nodes, then start them with \
-         this version. For a rolling upgrade, first run 0.6.0 on all nodes, and its `starling \
-         upgrade finish`"
+         this version. There is no way back from that. For a rolling upgrade, first run 0.7.0 on \
+         all nodes, and its `starling upgrade finish`"
     )]
     OlderMember {
         /// The member.

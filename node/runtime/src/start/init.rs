@@ -93,7 +93,7 @@ impl fmt::Display for InitError {
             ),
             Self::TooOld { node } => write!(
                 f,
-                "node {node} runs a version before 0.6.0; nothing was changed: upgrade it, and run \
+                "node {node} runs a version before 0.7.0; nothing was changed: upgrade it, and run \
                  `starling init` again"
             ),
             Self::NobodyAccepted { nodes } => {

@@ -1,7 +1,7 @@
 //! Keeps a node from raising the format of its data while members still use a retired one.
 //!
 //! The raised node could neither work with them nor go back to its previous version. That is what a
-//! rolling upgrade from a release before 0.6.0 would do.
+//! rolling upgrade from a release before 0.7.0 would do, or from 0.7.0 before its `upgrade finish`.
 //!
 //! A node of this version never blocks another: its ports open only after it has raised its format.
 

@@ -56,14 +56,14 @@ pub fn check(input: &[u8]) {
 /// Returns some states, and a message of every sort.
 pub fn seeds() -> Vec<Vec<u8>> {
     let gate = InitGate {
-        format: Gate::OLDEST,
+        format: Gate::OLDEST - 1,
         enforces_access: false,
     };
-    let closed = InitPlan {
+    let retired = InitPlan {
         gate,
         ..plan(SOME_BITS)
     };
-    let mut state = ClusterState::from_plan(&closed).expect("the plan is valid");
+    let mut state = ClusterState::from_plan(&retired).expect("the plan is valid");
     state.buckets = first_state(SOME_BITS).buckets;
     let first = encoded(&state);
 
@@ -259,6 +259,7 @@ fn run_node(
         stored,
         is_restored: false,
         last_stamp: Hlc::at(1),
+        oldest_format: Gate::OLDEST,
         seed: 1,
     };
     let mut node = Control::new(at(0), setup).ok()?;

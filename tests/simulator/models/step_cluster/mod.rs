@@ -61,7 +61,6 @@ fn with_latest_values() -> VnodeManagerConfig {
     config.initial_conditions.policies = std::sync::Arc::new(protocol::vnode::Policies {
         is_ring_paused: false,
         indexes: None,
-        takes_turns: false,
         latest_buckets: [ring::BucketId(1)].into(),
     });
     config

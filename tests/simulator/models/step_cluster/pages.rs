@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_bytes::ByteBuf;
 
-use protocol::cluster::{BucketProperties, BucketStamp, Gate};
+use protocol::cluster::{BucketProperties, BucketStamp};
 use protocol::mutants::{Mutant, assert_catches};
 use ring::{NodeId, ReplicaCount};
 use simulator::step_cluster::StepCluster;
@@ -22,9 +22,8 @@ struct Owners {
 }
 
 impl Owners {
-    fn new(format: u8) -> Self {
+    fn new() -> Self {
         let mut cluster = StepCluster::serving(|state| {
-            state.gate = Gate::of_format(format);
             for (name, key_expiry) in [(MAPS, Some(KeyExpiry::Fixed)), (OTHER, None)] {
                 let mut properties = BucketProperties::new(Kind::Map, ReplicaCount::DEFAULT);
                 properties.defaults.key_expiry = key_expiry;
@@ -202,39 +201,37 @@ fn first(limit: u32, reverse: bool) -> Page {
 }
 
 #[test]
-fn a_short_page_of_keys_or_fields_reads_few_rows_once_the_upgrade_is_finished() {
-    for (format, rows) in [(Gate::SUPPORTED, 1..30), (Gate::OLDEST, 200..2_000)] {
-        let mut owners = Owners::new(format);
-        let wide = Key::from("wide");
-        for number in 0..100 {
-            owners.change(&message(number), vec![assign("a", 9), assign("b", 9)]);
-            owners.change(&wide, vec![assign([b'f', number], 9)]);
-        }
-        for (reverse, number) in [(false, 0), (true, 99)] {
-            owners.cluster.take_costs();
-            let (keys, next) = owners.scan(1, first(1, reverse));
-            assert_eq!(
-                (keys, next),
-                (vec![message(number).sort], Some(message(number).sort))
-            );
-            let of_keys = owners.cluster.take_costs().rows_read;
-            let page = owners.read(1, &wide, Part::Page(first(1, reverse)));
-            assert!(page.next.is_some());
-            assert!(
-                matches!(page.state, State::Map(all) if all.len() == 1 && all[0].name[1] == number)
-            );
-            let of_fields = owners.cluster.take_costs().rows_read;
-            assert!(
-                rows.contains(&of_keys) && rows.contains(&of_fields),
-                "{of_keys}, {of_fields}"
-            );
-        }
+fn a_short_page_of_keys_or_fields_reads_few_rows() {
+    let mut owners = Owners::new();
+    let wide = Key::from("wide");
+    for number in 0..100 {
+        owners.change(&message(number), vec![assign("a", 9), assign("b", 9)]);
+        owners.change(&wide, vec![assign([b'f', number], 9)]);
+    }
+    for (reverse, number) in [(false, 0), (true, 99)] {
+        owners.cluster.take_costs();
+        let (keys, next) = owners.scan(1, first(1, reverse));
+        assert_eq!(
+            (keys, next),
+            (vec![message(number).sort], Some(message(number).sort))
+        );
+        let of_keys = owners.cluster.take_costs().rows_read;
+        let page = owners.read(1, &wide, Part::Page(first(1, reverse)));
+        assert!(page.next.is_some());
+        assert!(
+            matches!(page.state, State::Map(all) if all.len() == 1 && all[0].name[1] == number)
+        );
+        let of_fields = owners.cluster.take_costs().rows_read;
+        assert!(
+            (1..30).contains(&of_keys) && (1..30).contains(&of_fields),
+            "{of_keys}, {of_fields}"
+        );
     }
 }
 
 #[test]
 fn a_page_that_deletes_or_expiry_have_emptied_has_a_cursor() {
-    let mut owners = Owners::new(Gate::SUPPORTED);
+    let mut owners = Owners::new();
     for number in 0..5 {
         let mut edits = vec![assign("a", 9), assign("b", 9)];
         edits.extend((number % 2 == 1).then(|| Edit::of_expiry(Expiry::After(10))));
@@ -265,7 +262,7 @@ fn a_page_that_deletes_or_expiry_have_emptied_has_a_cursor() {
 fn pages_show_what_single_reads_show_while_an_owner_lags() {
     for seed in 0..12 {
         let mut random = fastrand::Rng::with_seed(seed);
-        let mut owners = Owners::new(Gate::SUPPORTED);
+        let mut owners = Owners::new();
         let keys = Vec::from_iter((0..12).map(|at| Key::new([b'k', at / 3], [at])));
         for step in 0..80 {
             if step == 50 {
@@ -334,7 +331,7 @@ fn pages_show_what_single_reads_show_while_an_owner_lags() {
 #[test]
 fn clocks_suffice_for_a_page_only_if_they_have_all_of_its_versions() {
     assert_catches(Mutant::ClocksHideUnconfirmed, || {
-        let mut owners = Owners::new(Gate::SUPPORTED);
+        let mut owners = Owners::new();
         for number in 0..50 {
             owners.change(&message(number), vec![assign("a", 1_000)]);
         }
@@ -357,7 +354,7 @@ fn clocks_suffice_for_a_page_only_if_they_have_all_of_its_versions() {
 
 #[test]
 fn a_page_is_small_and_only_names_a_key_that_exceeds_it() {
-    let mut owners = Owners::new(Gate::SUPPORTED);
+    let mut owners = Owners::new();
     for number in 0..4 {
         owners.change(&message(number), vec![assign("a", MAX_VALUE)]);
     }
@@ -379,7 +376,7 @@ fn a_page_is_small_and_only_names_a_key_that_exceeds_it() {
 
 #[test]
 fn pages_and_listings_continue_each_other() {
-    let mut owners = Owners::new(Gate::SUPPORTED);
+    let mut owners = Owners::new();
     for number in 0..3 {
         owners.change(
             &message(number),

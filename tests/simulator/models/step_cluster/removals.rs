@@ -81,7 +81,8 @@ fn with_context(mut command: Command, context: Context) -> Command {
 
 fn three() -> (StepCluster, [NodeId; 3]) {
     let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
-    cluster.advance(1);
+    // Shortly after its start, an owner waits for the consent of one that is cut off.
+    cluster.advance(3);
     let owners = cluster.nodes();
     (cluster, owners)
 }

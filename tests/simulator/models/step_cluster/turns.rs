@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::ring_changes::begin_to_leave;
 use crdt::Context;
 use protocol::coordinator::{ClientOperation, OperationError, OperationResult};
-use protocol::vnode::{Action, Command, Policies, Rejected};
+use protocol::vnode::{Action, Command, Rejected};
 use protocol::vnode_manager::{VnodeManagerConfig, WriteError};
 use ring::change::Phase;
 use ring::{ClusterId, NodeId, QBits, Region, ReplicaCount, Zone};
@@ -16,14 +16,10 @@ use simulator::step_cluster::{StepCluster, put};
 
 /// Returns `n` owners whose start is long ago.
 fn owners(n: u8) -> StepCluster {
-    taking_turns(StepCluster::new(n.into(), n, VnodeManagerConfig::default()))
+    started_long_ago(StepCluster::new(n.into(), n, VnodeManagerConfig::default()))
 }
 
-fn taking_turns(mut cluster: StepCluster) -> StepCluster {
-    cluster.set_policies(Policies {
-        takes_turns: true,
-        ..Policies::default()
-    });
+fn started_long_ago(mut cluster: StepCluster) -> StepCluster {
     cluster.advance(3);
     cluster
 }
@@ -190,7 +186,7 @@ fn owners_take_turns_again_after_a_cut() {
 
 #[test]
 fn an_old_and_a_new_owner_take_turns_while_the_ring_changes() {
-    let mut cluster = taking_turns(StepCluster::new(4, 3, VnodeManagerConfig::default()));
+    let mut cluster = started_long_ago(StepCluster::new(4, 3, VnodeManagerConfig::default()));
     let [leaver, _, _, new] = cluster.nodes();
     create_unsent(&mut cluster, leaver, "other", 1);
     let newest = begin_to_leave(&mut cluster, leaver);
@@ -206,7 +202,7 @@ fn a_turn_needs_no_owner_in_another_region() {
     let zones = regions.map(|name| Zone::default().in_region(Region::new(name).unwrap()));
     let n = ReplicaCount::DEFAULT;
     let ring = of_zones(ClusterId(1), zones, QBits::new(0).unwrap(), n);
-    let mut cluster = taking_turns(StepCluster::on_ring(6, ring, vec![n]));
+    let mut cluster = started_long_ago(StepCluster::on_ring(6, ring, vec![n]));
     cluster.take_link_bytes();
     let writes = [1, 2].map(|node| (NodeId(node), create(&cluster, "k", node)));
     let results = cluster.write_at_once(writes);

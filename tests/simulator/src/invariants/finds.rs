@@ -24,12 +24,6 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             durable_since,
         } => check_hits(find, writes, durable_since, ledger),
         Observation::Converged(nodes) => nodes.iter().try_for_each(|resting| {
-            let bucket = resting.state.buckets.of_name(BUCKET).into_iter();
-            let mut declared = bucket.flat_map(|bucket| bucket.index_definitions());
-            if resting.state.gate.format < 9 && declared.any(|index| index.is_within_partition_key)
-            {
-                return Err("an index within partition keys has passed the closed gate".to_owned());
-            }
             let rebuilds = resting.manager.statistics(Time::default()).index_rebuilds;
             match (
                 differing_entries(resting).map_err(|error| error.to_string())?,

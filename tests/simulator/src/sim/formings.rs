@@ -139,7 +139,7 @@ fn init_plan(run: &Plan, members: Vec<InitMember>, secret: [u8; 16]) -> InitPlan
         n: run.n,
         gate: InitGate {
             format: if run.has(Feature::Upgrade) {
-                Gate::OLDEST
+                LOWER_FORMAT
             } else {
                 Gate::SUPPORTED
             },
@@ -158,4 +158,7 @@ fn first_state(plan: &InitPlan) -> StoredState {
     }
 }
 
+/// Stands for the format of a previous release. Nodes work alike in both formats, so an upgrade
+/// tests only how the gate opens and spreads.
+pub(super) const LOWER_FORMAT: u8 = Gate::SUPPORTED - 1;
 const SECRET: [u8; 16] = [7; 16];

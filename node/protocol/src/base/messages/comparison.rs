@@ -60,7 +60,7 @@ pub struct Fitness {
     pub caller_lags: Option<bool>,
     /// For how many milliseconds a full disk has kept the answering node from storing new values.
     pub full_for_ms: Option<u64>,
-    /// No node reads this, but those of 0.6.0 expect a field here.
+    /// Unused. Messages are arrays, so this keeps `own` where 0.7.0 reads it.
     pub reserved: bool,
     #[serde(default)]
     pub own: Option<OwnFitness>,

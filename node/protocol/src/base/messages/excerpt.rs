@@ -17,7 +17,6 @@ pub struct Excerpt {
     named: Vec<Span>,
     /// The ranges of which only the first rows are read, in addition to any named rows.
     sampled: Vec<Span>,
-    /// Nodes of 0.6.0 refuse this field.
     #[serde(default, skip_serializing_if = "Extension::is_empty")]
     extension: Extension,
 }

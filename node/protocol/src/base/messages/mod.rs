@@ -109,7 +109,7 @@ pub enum PeerRequest {
     SyncRun(Sync, u32),
     /// Compares keys that the sender has read. The server answers without its vnode managers.
     CompareKeys(CompareKeys),
-    /// Asks for the turn in a vnode. Needs format 9.
+    /// Asks for the turn in a vnode.
     Turn(Turn),
 }
 

@@ -19,9 +19,9 @@ pub enum Selection {
     Row(#[serde(with = "encoded")] RowKey),
     /// The rows of a range of keys.
     Range(Range),
-    /// The rows of a range, up to a number of keys or fields. Needs format 9.
+    /// The rows of a range, up to a number of keys or fields.
     Page(Range, PageLimit),
-    /// All rows of some keys of one bucket. Needs format 9.
+    /// All rows of some keys of one bucket.
     Entries(Box<EntryRange>),
     /// The keys of one bucket in a range. For each, the first row with a version, without its
     /// value.
@@ -213,7 +213,7 @@ pub struct RowsRead {
     /// effects. A copy from another owner brings rows before their events.
     #[serde(default, with = "encoded")]
     pub missing_causes: DotSet,
-    /// The count that an excerpt asks for. Nodes of 0.6.0 refuse this field.
+    /// The count that an excerpt asks for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<Box<EntryCount>>,
 }

@@ -163,7 +163,7 @@ impl TurnHandler<'_> {
         batch: &mut Batch<'_>,
     ) -> Option<ClientWrite> {
         let vnodes = &*self.replication.vnodes;
-        if !write.command.needs_turn() || !vnodes.conditions.policies.takes_turns {
+        if !write.command.needs_turn() {
             return Some(write);
         }
         let turns = &mut *self.turns;

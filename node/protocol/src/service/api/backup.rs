@@ -49,15 +49,8 @@ impl ClientApi {
                 let revoked = cluster.access.list().revoked;
                 Ok(reply(BackupResponse::RevokedKeys(revoked)))
             }
-            BackupRequest::Buckets | BackupRequest::BucketsWithDefinitions => {
-                let mut buckets = Vec::from_iter(cluster.buckets.iter().map(describe));
-                if request == BackupRequest::Buckets {
-                    // An older client could not decode them.
-                    for bucket in &mut buckets {
-                        bucket.definitions.clear();
-                        bucket.indexes_within.clear();
-                    }
-                }
+            BackupRequest::BucketsWithDefinitions => {
+                let buckets = cluster.buckets.iter().map(describe).collect();
                 Ok(reply(BackupResponse::Buckets(buckets)))
             }
         }

@@ -67,8 +67,6 @@ pub(super) struct ClusterView {
     /// The region of this node.
     home: Region,
     pub(super) access: AccessRules,
-    /// The format that the cluster has turned on.
-    pub(super) format: u8,
 }
 
 impl ClientApi {
@@ -104,7 +102,6 @@ impl ClientApi {
             roles: ring.roles().clone(),
             home: region_of(ring.roles(), &state.members, self.node).clone(),
             access: state.access.clone(),
-            format: state.gate.format,
         });
     }
 

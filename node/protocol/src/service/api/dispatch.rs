@@ -110,13 +110,9 @@ impl ClientApi {
             Request::Indexes { name } => Ok(Accepted::Reply(Response::Indexes(
                 self.cluster()?.bucket(&name)?.indexes().to_vec(),
             ))),
-            Request::IndexDefinitions {
-                name,
-                includes_within,
-            } => {
+            Request::IndexDefinitions { name, .. } => {
                 let all = self.cluster()?.bucket(&name)?.index_definitions();
-                let known = all.filter(|index| includes_within || !index.is_within_partition_key);
-                Ok(Accepted::Reply(Response::IndexDefinitions(known.collect())))
+                Ok(Accepted::Reply(Response::IndexDefinitions(all.collect())))
             }
             Request::Find(find) => self.accept_find(now, &find),
             Request::Sample(request) => self.accept_sample(now, &request),

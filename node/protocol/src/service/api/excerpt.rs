@@ -2,7 +2,6 @@
 
 use serde_bytes::ByteBuf;
 
-use super::client_api::ClientApi;
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
 use super::kinds::{StateQuery, kind_entry, visible_rows};
@@ -19,19 +18,13 @@ use wire::{
     WriteItem,
 };
 
-impl ClientApi {
-    /// Returns the rows that the picks of a read select.
-    pub(super) fn excerpt_to_read(
-        &self,
-        now: Moment,
-        location: &KeyLocation<'_>,
-        picks: &[Pick],
-    ) -> Result<Box<Excerpt>, Failure> {
-        if picks.iter().any(Pick::needs_format_9) && self.cluster()?.format < 9 {
-            return Err(failure::pick_needs_upgrade());
-        }
-        select(location, &location.prefix, picks, now.wall_ms)
-    }
+/// Returns the rows that the picks of a read select.
+pub(super) fn excerpt_to_read(
+    now: Moment,
+    location: &KeyLocation<'_>,
+    picks: &[Pick],
+) -> Result<Box<Excerpt>, Failure> {
+    select(location, &location.prefix, picks, now.wall_ms)
 }
 
 /// Returns the rows that the picks of a write select of a key.
@@ -40,7 +33,7 @@ pub(super) fn excerpt_of(
     key: &KeyPrefix,
     picks: &[Pick],
 ) -> Result<Box<Excerpt>, Failure> {
-    if picks.iter().any(Pick::needs_format_9) {
+    if picks.iter().any(Pick::is_only_for_reads) {
         return Err(failure::bad_request(
             &"a write cannot pick the ends or the count of a field; nothing was written: require \
               the fingerprint of the whole key",

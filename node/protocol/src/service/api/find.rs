@@ -24,9 +24,6 @@ impl ClientApi {
             .index_named(&find.field)
             .ok_or_else(|| failure::unknown_index(find, bucket.index_definitions()))?;
         let is_plain = declared.to_plain().is_some();
-        if !is_plain && find.extension.is_none() {
-            return Err(failure::index_of_later_release(&declared));
-        }
         let index = FieldIndex::new(bucket.storage_id(), bucket.n, declared.clone()).id;
         let range = FindRange::of(find, cluster, bucket, &declared, index)?;
         if let Some(cursor) = &find.cursor

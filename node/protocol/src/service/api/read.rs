@@ -6,6 +6,7 @@ use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer};
 use super::client_api::ClientApi;
+use super::excerpt::excerpt_to_read;
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
 use super::fields::FieldPage;
@@ -39,7 +40,7 @@ impl ClientApi {
         };
         let selection = match &read.part {
             Part::Excerpt(picks) if read.path.is_empty() => {
-                Selection::Excerpt(self.excerpt_to_read(now, &location, picks)?)
+                Selection::Excerpt(excerpt_to_read(now, &location, picks)?)
             }
             part => field.selection(&location, part)?,
         };

@@ -8,7 +8,6 @@ use super::location::KeyLocation;
 use crate::base::keys::{KeyPrefix, successor};
 use crate::base::marks::samples;
 use crate::base::messages::{PageLimit, Range, Selection};
-use common::gate::Gate;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::RowLayout;
@@ -78,10 +77,7 @@ impl Field<'_> {
                 page.check().map_err(|error| failure::of_limit(&error))?;
                 let range = self.page_of_fields(key, page)?;
                 let most = page.limit;
-                Ok(match knows_page_limits(location) {
-                    true => Selection::Page(range, PageLimit::Fields { most, depth }),
-                    false => Selection::Range(range),
-                })
+                Ok(Selection::Page(range, PageLimit::Fields { most, depth }))
             }
             Part::Estimate => Ok(Selection::Names {
                 range: sample(key.field_range(self.path)),
@@ -183,15 +179,7 @@ pub(super) fn keys_of_scan(location: &KeyLocation<'_>, scan: &ScanRequest) -> Se
         (false, _) => ROWS_PER_PAGE,
     };
     let range = rest_of_page(from, to, next, page.reverse, rows);
-    match knows_page_limits(location) {
-        true => Selection::Page(range, PageLimit::Keys(page.limit)),
-        false => Selection::Range(range),
-    }
-}
-
-/// Returns whether every owner can stop at a limit of keys or fields.
-fn knows_page_limits(location: &KeyLocation<'_>) -> bool {
-    location.cluster.format >= Gate::SUPPORTED
+    Selection::Page(range, PageLimit::Keys(page.limit))
 }
 
 /// Returns the rows from `from` to `to` that follow the cursor. The cursor is the first row of the

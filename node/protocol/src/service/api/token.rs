@@ -135,8 +135,7 @@ impl TokenKey {
         } else {
             version
         };
-        // Without `HAS_FORMAT_7`, a client of 0.6.0 would refuse to update a document.
-        encoder.u8(fingerprint.map_or(version, |_| version | FINGERPRINTED | HAS_FORMAT_7));
+        encoder.u8(fingerprint.map_or(version, |_| version | FINGERPRINTED));
         fingerprint.inspect(|&hash| encoder.u64(hash));
         encoder.u64(subject.0);
         dots.encode(&mut encoder);

@@ -29,13 +29,12 @@ pub struct InitPlan {
     pub q_bits: QBits,
     /// The default number of replicas.
     pub n: ReplicaCount,
-    /// What is turned on from the start. The question of 0.6.0, a plan without members, omits it.
-    #[serde(default)]
+    /// What is turned on from the start.
     pub gate: InitGate,
 }
 
 /// The format and the rules that a cluster starts with.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InitGate {
     /// The format, which all members support.
     pub format: u8,
@@ -94,11 +93,10 @@ impl ClusterState {
             return Err(PlanError::TooManyRegions);
         }
         let layout = Layout::first(roles, plan.q_bits, plan.n).map_err(PlanError::Layout)?;
-        let format = match plan.gate.format {
-            format @ Gate::OLDEST..=Gate::SUPPORTED => Ok(format),
-            found @ ..Gate::OLDEST => Err(StateError::RetiredFormat { found }),
-            found => Err(StateError::UnknownFormat { found }),
-        };
+        if plan.gate.format > Gate::SUPPORTED {
+            let found = plan.gate.format;
+            return Err(PlanError::State(StateError::UnknownFormat { found }));
+        }
         let state = Self {
             cluster: plan.cluster,
             secret: plan.secret,
@@ -106,7 +104,7 @@ impl ClusterState {
             ring: Some(RingState::new(layout)),
             buckets: Buckets::default(),
             plan: RingPlan::default(),
-            gate: Gate::of_format(format.map_err(PlanError::State)?),
+            gate: Gate::of_format(plan.gate.format),
             access: match plan.gate.enforces_access {
                 true => AccessRules::enforced(),
                 false => AccessRules::default(),

@@ -222,10 +222,6 @@ impl ClusterState {
         within_limit(bytes.len())?;
         let mut rest = bytes;
         let state = Self::decode_first(&mut rest)?;
-        if state.gate.format < Gate::OLDEST {
-            let found = state.gate.format;
-            return Err(StateError::RetiredFormat { found });
-        }
         if rest.is_empty() {
             return Ok(state);
         }

@@ -75,7 +75,8 @@ impl Control {
     }
 
     fn open_gate(&mut self, now: Moment, reports: &Reports) -> Result<bool, Failure> {
-        if self.changeable_gate()?.format >= Gate::SUPPORTED {
+        self.check_changeable()?;
+        if (self.state()).is_some_and(|state| state.gate.format >= Gate::SUPPORTED) {
             return Ok(false);
         }
         let mut older = Vec::new();
@@ -121,7 +122,7 @@ impl Control {
     }
 
     fn apply_access(&mut self, now: Moment, change: &AccessChange) -> Result<bool, Failure> {
-        self.changeable_gate()?;
+        self.check_changeable()?;
         let here = self.here.node;
         let mut applied = Ok(false);
         let changed = self.exchange.change_access(now, |_, rules| {
@@ -152,14 +153,14 @@ impl Control {
         self.spread(now, ticket, Change::Access { is_new }, members);
     }
 
-    /// Returns the gate, if this node can make a change now that the others will take.
-    pub(super) fn changeable_gate(&self) -> Result<Gate, Failure> {
+    /// Checks that this node can make a change now that the others will take.
+    pub(super) fn check_changeable(&self) -> Result<(), Failure> {
         self.check_room_for_change()?;
-        let state = self.state().ok_or_else(failure::not_initialised)?;
+        self.state().ok_or_else(failure::not_initialised)?;
         if self.exchange.is_removed(self.here.node) {
             return Err(failure::node_removed());
         }
-        Ok(state.gate)
+        Ok(())
     }
 
     /// Returns the nodes that own data, or will.

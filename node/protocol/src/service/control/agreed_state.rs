@@ -142,7 +142,6 @@ impl Control {
     pub(super) fn publish_policies(&mut self) {
         let policies = self.state().map(|state| Policies {
             is_ring_paused: state.plan.transfers().is_paused,
-            takes_turns: state.gate.format >= 9,
             indexes: Some(
                 state
                     .buckets

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use super::Control;
 use crate::mutants::mutant;
 use crate::service::api::{describe_bucket, failure};
-use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Gate, Holders};
+use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Holders};
 use common::time::Moment;
 use ring::{NodeId, RingState};
 use wire::{Bucket, BucketChange, Confirmation, Failure, Response};
@@ -26,21 +26,6 @@ pub(super) enum BucketTask {
     Change(BucketChange),
 }
 
-impl BucketTask {
-    /// Refuses a task whose record the nodes of 0.6.0 could not read.
-    fn check_format(&self, gate: Gate) -> Result<(), Failure> {
-        match self {
-            Self::Change(change) if change.declares_index_within() && gate.format < 9 => {
-                Err(failure::index_needs_upgrade())
-            }
-            Self::Change(BucketChange::DefineIndexLackingDefaults(_)) if gate.format < 9 => {
-                Err(failure::defaults_need_upgrade())
-            }
-            Self::Create(_) | Self::Change(_) => Ok(()),
-        }
-    }
-}
-
 impl Control {
     /// Begins a client's task.
     pub(super) fn begin_bucket_task(
@@ -50,10 +35,7 @@ impl Control {
         name: String,
         task: BucketTask,
     ) {
-        if let Err(failure) = self
-            .changeable_gate()
-            .and_then(|gate| task.check_format(gate))
-        {
+        if let Err(failure) = self.check_changeable() {
             self.fail(ticket, failure);
         } else if self.existing_bucket(&name, &task).is_some() {
             self.consult(now, ticket, name, task, self.owners());

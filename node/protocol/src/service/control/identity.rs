@@ -30,11 +30,11 @@ impl Control {
             return Response::Failed(failure::not_initialised());
         };
         Response::Forming(Forming {
-            map_digest: None,
-            accepts_background: true,
             id: state.secret.forming(),
             has_met_another: self.foreign_nodes(now).next().is_some(),
-            accepts_finished: true,
+            reserved_1: false,
+            map_digest: None,
+            reserved_2: false,
             format: state.gate.format,
         })
     }

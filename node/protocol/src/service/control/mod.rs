@@ -121,6 +121,9 @@ pub struct ControlSetup {
     pub is_restored: bool,
     /// The latest stamp of the previous process.
     pub last_stamp: Hlc,
+    /// The oldest format that the process works with. Tests of the gate pass a lower one than
+    /// [`Gate::OLDEST`](common::gate::Gate::OLDEST), which may be the newest one too.
+    pub oldest_format: u8,
     /// The source of all randomness.
     pub seed: u64,
 }
@@ -152,6 +155,10 @@ impl Control {
         let own = members::first_record(now, &setup, known.member(here.node));
         let time = now.time.since_start();
         let config = GossipConfig::default();
+        let exchange_config = ExchangeConfig {
+            oldest_format: setup.oldest_format,
+            ..ExchangeConfig::default()
+        };
         let voter = setup
             .stored
             .as_ref()
@@ -165,7 +172,7 @@ impl Control {
             has_started_empty: state.is_none(),
             is_disk_trusted: false,
             gossip: Gossip::new(time, here.cluster, own, &known, seed, config)?,
-            exchange: Exchange::new(now, here, state, seed, ExchangeConfig::default())?,
+            exchange: Exchange::new(now, here, state, seed, exchange_config)?,
             peers: Peers::default(),
             persistence: Persistence::default(),
             ring: RingChanges::new(here.node, progress.unwrap_or_default()),

@@ -37,8 +37,6 @@ pub struct Policies {
     pub latest_buckets: BTreeSet<BucketId>,
     /// The secondary indexes. `None` until the agreed state is known.
     pub indexes: Option<Vec<FieldIndex>>,
-    /// The owners of a vnode take turns with conditional writes, which needs format 9.
-    pub takes_turns: bool,
 }
 
 impl Default for Conditions {

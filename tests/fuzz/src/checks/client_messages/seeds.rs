@@ -237,7 +237,7 @@ fn feeds() -> Vec<Request> {
             WatchScope::Range { from, to: None },
             WatchStart::Cursor(vec![0].into()),
         ),
-        Request::Backup(BackupRequest::Buckets),
+        Request::Backup(BackupRequest::BucketsWithDefinitions),
         Request::Backup(BackupRequest::Read(BackupRead {
             n: 3,
             partition: 0,

@@ -241,6 +241,8 @@ fn a_new_disk_alone_takes_plain_writes_but_no_blind_delete() {
     } = Owners::new(0);
     cluster.cut(absent);
     cluster.replace_disk(absent);
+    // Shortly after its start, an owner waits for the consent of those that it cannot reach.
+    cluster.advance(3);
     cluster
         .coordinate(absent, increment(1), 1, 0, false)
         .unwrap();

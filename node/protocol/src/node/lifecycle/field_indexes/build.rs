@@ -4,8 +4,8 @@
 //!   marker   the build | its skipped values | checksum u64
 //! ```
 //!
-//! 0.6.0 ignores the skipped values, and writes none. A build without them reads its rows once
-//! more, while it serves finds.
+//! A marker from before 0.7.0 lacks the skipped values. Its build reads its rows once more, while
+//! it serves finds.
 
 use std::ops::ControlFlow;
 

@@ -7,14 +7,6 @@ use crate::service::access::Lack;
 use common::shell::shell_word;
 use wire::{Failure, FailureCode, FailureKind, Outcome, Quota, Right, Role};
 
-/// A read picks the ends or the count of a field, which owners of 0.6.0 cannot send.
-pub(crate) fn pick_needs_upgrade() -> Failure {
-    let message = "the ends and the count of a field need a format that the cluster has not turned \
-                   on; nothing was read: read the whole key, or run `starling upgrade finish`";
-    let failure = refused(FailureKind::BadRequest, message.to_owned());
-    with_code(FailureCode::UPGRADE_NOT_FINISHED, failure)
-}
-
 /// The access rules do not allow a request.
 pub(crate) fn denied(who: &Role, lack: &Lack<'_>) -> Failure {
     let advice = match (lack, who) {

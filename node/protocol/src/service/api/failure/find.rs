@@ -19,28 +19,10 @@ pub(crate) fn unknown_index(
     with_code(FailureCode::UNKNOWN_INDEX, bad_request(&message))
 }
 
-pub(crate) fn index_of_later_release(index: &IndexDefinition) -> Failure {
-    bad_request(&format!(
-        "{index}, which this client cannot use; nothing was read: upgrade the client to 0.6.0"
-    ))
-}
-
-pub(crate) fn index_needs_upgrade() -> Failure {
-    let message = "an index within partition keys needs a format that the cluster has not turned \
-                   on; no index was created: upgrade all nodes, and run `starling upgrade finish`";
-    with_code(FailureCode::UPGRADE_NOT_FINISHED, bad_request(&message))
-}
-
-pub(crate) fn defaults_need_upgrade() -> Failure {
-    let message = "the cluster's format cannot record that documents lack an indexed field; no \
-                   index was created: upgrade all nodes, and run `starling upgrade finish`";
-    with_code(FailureCode::UPGRADE_NOT_FINISHED, bad_request(&message))
-}
-
 pub(crate) fn partition_key_missing(index: &IndexDefinition) -> Failure {
     bad_request(&format!(
         "{index}, and the find names no partition key; nothing was read: name one with `within`, \
-         which clients of 0.6.0 lack, or create an ordinary index under another name"
+         or create an ordinary index under another name"
     ))
 }
 

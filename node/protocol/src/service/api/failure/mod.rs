@@ -14,12 +14,12 @@ use crate::service::cluster::{Alarm, BucketError, RingError};
 pub use access::over_quota;
 pub(crate) use access::{
     bucket_full, change_not_stored, denied, key_in_use, node_removed, own_node_key,
-    pick_needs_upgrade, upgrade_incomplete, without_contents,
+    upgrade_incomplete, without_contents,
 };
 pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_missing};
 pub(crate) use find::{
-    defaults_need_upgrade, find_refused, index_needs_upgrade, index_of_later_release,
-    index_spans_partition_keys, partition_key_missing, unknown_index, unsuitable_index,
+    find_refused, index_spans_partition_keys, partition_key_missing, unknown_index,
+    unsuitable_index,
 };
 pub(super) use operations::{
     Work, in_region, of_operation, session_behind, too_many_bytes, unknown_archive,

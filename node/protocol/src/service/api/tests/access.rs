@@ -103,12 +103,16 @@ fn a_listing_takes_no_position_that_its_client_has_chosen() {
 }
 
 #[test]
-fn the_context_of_a_read_lets_a_client_of_the_previous_release_update_a_document() {
+fn a_context_that_a_node_of_0_7_0_has_sealed_is_accepted() {
     let state = cluster(3);
     let tokens = TokenKey::new(state.cluster, &state.secret);
     let subject = tokens.scope(ring::BucketId(1), &wire::Key::new(b"key", b""), None);
     let token = tokens.seal_with(subject, &SealedDots::default(), Some(1));
-    assert_ne!(token.unwrap()[0] & wire::HAS_FORMAT_7, 0);
+    let mut token = token.unwrap();
+    token.truncate(token.len() - size_of::<u64>());
+    token[0] |= wire::HAS_FORMAT_7;
+    token.extend(tokens.authenticator(&token).to_be_bytes());
+    assert!(tokens.open(&token, &[subject]).is_ok());
 }
 
 #[test]

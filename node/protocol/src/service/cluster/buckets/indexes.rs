@@ -25,7 +25,7 @@ pub(super) struct DeclaredIndexes {
     lacking_defaults: BTreeSet<FieldPath>,
 }
 
-/// Leaves out the last fields while they are empty, as 0.6.0 does: digests cover these bytes.
+/// Leaves out the last fields while they are empty, as 0.7.0 does: digests cover these bytes.
 impl Serialize for DeclaredIndexes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let (revision, indexes, others) = (self.revision, &self.indexes, &self.others);
@@ -199,7 +199,7 @@ mod tests {
         let field = field.to_string().parse().unwrap();
         let index = IndexDefinition::new(None, field, IndexedValue::Whole(order));
         buckets
-            .change(name, &BucketChange::declaring(index), STAMP)
+            .change(name, &BucketChange::DefineIndex(index), STAMP)
             .is_ok()
     }
 
@@ -225,7 +225,7 @@ mod tests {
         for change in [
             BucketChange::DefineIndexLackingDefaults(old.clone()),
             BucketChange::DefineIndexLackingDefaults(new.clone()),
-            BucketChange::declaring(new.clone()),
+            BucketChange::DefineIndex(new.clone()),
         ] {
             buckets.change("b", &change, STAMP).unwrap();
         }

@@ -201,7 +201,7 @@ impl fmt::Display for Defaults {
     }
 }
 
-/// Leaves out the last fields while they are empty, as 0.6.0 does: digests cover these bytes.
+/// Leaves out the last fields while they are empty, as 0.7.0 does: digests cover these bytes.
 impl Serialize for Defaults {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let has_size = self.max_size.is_some();

@@ -268,7 +268,7 @@ impl BucketRecord {
     }
 }
 
-/// Leaves out the last fields while they are empty, as 0.6.0 does: digests cover these bytes.
+/// Leaves out the last fields while they are empty, as 0.7.0 does: digests cover these bytes.
 impl Serialize for BucketRecord {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let has_indexes = self.declared != DeclaredIndexes::default();

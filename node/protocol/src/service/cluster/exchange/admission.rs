@@ -6,7 +6,7 @@
 
 use super::{Event, Exchange};
 use crate::mutants::mutant;
-use crate::service::cluster::state::{ClusterState, StateError};
+use crate::service::cluster::state::StateError;
 use common::time::{Moment, Time};
 use ring::NodeId;
 use wire::ForeignNode;
@@ -34,7 +34,7 @@ impl Exchange {
         mutant!(ForeignNodeAdmitted => self.admit(from, run_id));
         if joined.is_ok() {
             self.admit(from, run_id);
-        } else if let (Ok(theirs), Some(ours)) = (ClusterState::decode(bytes), self.state()) {
+        } else if let (Ok(theirs), Some(ours)) = (self.decode_state(bytes), self.state()) {
             // A state of this forming can be refused too, for its format or its size.
             if theirs.secret == ours.secret {
                 self.admit(from, run_id);

@@ -157,7 +157,8 @@ impl Exchange {
         }
         let unusable = |reason: String| ClusterRefusal::Unusable { reason };
         let state = ClusterState::from_plan(plan).map_err(|error| unusable(error.to_string()))?;
-        self.adopt(now, state)
+        self.check_format(&state)
+            .and_then(|()| self.adopt(now, state))
             .map_err(|error| unusable(error.to_string()))?;
         Ok(ClusterReply::Initialised { already: false })
     }
@@ -175,7 +176,7 @@ impl Exchange {
     }
 
     pub(crate) fn join(&mut self, now: Moment, bytes: &[u8]) -> Result<u64, StateError> {
-        let mut theirs = ClusterState::decode(bytes)?;
+        let mut theirs = self.decode_state(bytes)?;
         let digest = theirs.agreed_digest()?;
         let Some(known) = &mut self.state else {
             return self.adopt(now, theirs).map(|()| digest);
@@ -197,6 +198,19 @@ impl Exchange {
             self.handle_changed(now, changed);
         }
         Ok(digest)
+    }
+
+    /// Reads the state of a peer, unless its format is retired.
+    pub(super) fn decode_state(&self, bytes: &[u8]) -> Result<ClusterState, StateError> {
+        let state = ClusterState::decode(bytes)?;
+        self.check_format(&state).map(|()| state)
+    }
+
+    fn check_format(&self, state: &ClusterState) -> Result<(), StateError> {
+        match state.gate.format {
+            found if found < self.config.oldest_format => Err(StateError::RetiredFormat { found }),
+            _ => Ok(()),
+        }
     }
 
     fn adopt(&mut self, now: Moment, state: ClusterState) -> Result<(), StateError> {

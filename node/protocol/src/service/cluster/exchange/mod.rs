@@ -38,21 +38,25 @@ use crate::service::cluster::messages::{
 };
 use crate::service::cluster::run_ids::{Alarm, RunIds};
 use crate::service::cluster::state::{Changed, ClusterState, StateError};
+use common::gate::Gate;
 use common::time::{Moment, Time};
 use ring::{MemberMap, NodeId};
 
-/// How often states are compared.
+/// How often states are compared, and which ones are taken.
 #[derive(Debug, Clone)]
 pub struct ExchangeConfig {
     /// The time between two rounds, jittered by a quarter. Default 5 s. While nothing changes, a
     /// round costs one small message.
     pub every: Duration,
+    /// The oldest format that a peer's state or a plan may have. Default [`Gate::OLDEST`].
+    pub oldest_format: u8,
 }
 
 impl Default for ExchangeConfig {
     fn default() -> Self {
         Self {
             every: Duration::from_secs(5),
+            oldest_format: Gate::OLDEST,
         }
     }
 }

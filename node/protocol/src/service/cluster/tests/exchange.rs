@@ -9,7 +9,7 @@ use crate::base::messages::codec;
 use crate::service::cluster::tests::{node, plan};
 use crate::service::cluster::{
     Alarm, BucketProperties, BucketStamp, ClusterRefusal, ClusterReply, ClusterRequest,
-    ClusterState, Event, Exchange, ExchangeConfig, Hello, Offer, Secret, Transmit,
+    ClusterState, Event, Exchange, ExchangeConfig, Gate, Hello, Offer, Secret, Transmit,
 };
 use common::time::{Moment, Time};
 use ring::{Address, ClusterId, NodeId, ReplicaCount};
@@ -246,6 +246,7 @@ fn of_two_live_processes_with_one_id_both_refuse_to_coordinate() {
             // Gossip is heard more often than that.
             let config = ExchangeConfig {
                 every: Duration::from_secs(1),
+                ..ExchangeConfig::default()
             };
             let mut exchange =
                 Exchange::new(moment(0), here, Some(state.clone()), run_id, config).unwrap();
@@ -298,7 +299,7 @@ fn strangers_and_mistaken_plans_are_refused() {
     assert_eq!(ask(3, ClusterRequest::Hello(hello)), wrong);
     let absent = ClusterReply::Refused(ClusterRefusal::NotInPlan {
         node: node(1),
-        supports: crate::service::cluster::Gate::SUPPORTED,
+        supports: Gate::SUPPORTED,
     });
     assert_eq!(ask(2, ClusterRequest::Init(plan([2, 3]))), absent);
     let mut strange = plan([1, 2]);
@@ -313,6 +314,30 @@ fn strangers_and_mistaken_plans_are_refused() {
         },
     );
     assert_eq!(blank, ClusterReply::Blank);
+}
+
+#[test]
+fn a_retired_format_is_taken_neither_from_a_plan_nor_from_a_peer() {
+    let mut retired = plan([1, 2]);
+    retired.gate.format = Gate::OLDEST - 1;
+    let state = ClusterState::from_plan(&retired).unwrap().encode().unwrap();
+    let offer = Offer::State(state.into());
+    let requests = [
+        ClusterRequest::Init(retired),
+        ClusterRequest::Exchange { instance: 2, offer },
+    ];
+    let mut formed = blank(1, 1);
+    formed.handle_request(moment(0), node(1), ClusterRequest::Init(plan([1, 2])));
+    for (mut exchange, requests) in [(blank(1, 1), &requests[..]), (formed, &requests[1..])] {
+        for request in requests {
+            let reply = exchange.handle_request(moment(0), node(2), request.clone());
+            let ClusterReply::Refused(refusal) = reply else {
+                panic!("{reply:?}")
+            };
+            assert!(refusal.to_string().contains("stop all nodes"), "{refusal}");
+            assert!(!exchange.is_admitted(node(2), 2));
+        }
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use serde_bytes::ByteBuf;
 
-use super::{CLUSTER, Disk, TestCluster, admin, create, join, key_of};
+use super::{CLUSTER, Disk, LOWER_FORMAT, TestCluster, admin, create, join, key_of};
 use crate::service::api::NodeTask;
 use crate::service::cluster::{ClusterRefusal, ClusterReply, ClusterRequest, Gate, Offer};
 use crate::service::control::Standing;
@@ -116,13 +116,13 @@ fn a_change_that_is_on_no_disk_fails() {
 fn the_gate_opens_only_when_every_node_with_a_role_answers_that_it_may() {
     let mut cluster = TestCluster::before_the_gate(3, 1);
     let format = |cluster: &mut TestCluster| cluster.node(2).stored.clone().unwrap().state.encode();
-    cluster.node(2).supports = Gate::OLDEST;
+    cluster.node(2).supports = LOWER_FORMAT;
     cluster.node(3).is_silent = true;
     let refusal = cluster.refusal(1, NodeTask::FinishUpgrade);
     assert!(refusal.ends_with("upgrade node-2, and start or remove node-3, which did not answer"));
-    assert_eq!(format(&mut cluster).unwrap()[0], Gate::OLDEST);
+    assert_eq!(format(&mut cluster).unwrap()[0], LOWER_FORMAT);
     cluster.node(2).supports = Gate::SUPPORTED;
-    cluster.node(4).supports = Gate::OLDEST;
+    cluster.node(4).supports = LOWER_FORMAT;
     cluster.reconnect(3);
     assert_eq!(cluster.unconfirmed(1, NodeTask::FinishUpgrade), [0_u64; 0]);
     assert_eq!(format(&mut cluster).unwrap()[0], Gate::SUPPORTED);
@@ -145,7 +145,7 @@ fn nodes_that_miss_the_end_of_an_upgrade_learn_the_format_without_another_change
     cluster.silence(&[3, 4]);
     cluster.open_gate_at(1);
     for id in [3, 4] {
-        assert_eq!(cluster.state(id).gate.format, Gate::OLDEST);
+        assert_eq!(cluster.state(id).gate.format, LOWER_FORMAT);
         cluster.reconnect(id);
         assert_eq!(cluster.state(id).gate, cluster.state(1).gate);
     }

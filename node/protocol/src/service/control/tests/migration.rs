@@ -1,4 +1,4 @@
-//! What nodes do with the states that releases before 0.6.0 have stored.
+//! What nodes do with the states that releases before 0.7.0 have stored.
 
 use super::{BUCKET, TestCluster, join};
 use crate::service::api::NodeTask;
@@ -35,7 +35,7 @@ fn raising_a_state_changes_only_its_format() {
     let mut stored = cluster.node(1).stored.clone().unwrap();
     assert!(stored.voter.is_some());
     stored.state.gate = Gate {
-        format: 7,
+        format: 8,
         opened_ms: 5,
     };
     let raised = raised(stored.clone(), 1);
@@ -63,7 +63,7 @@ fn a_node_without_a_role_forgets_what_it_has_changed_without_rules_or_ballots() 
 
 #[test]
 fn buckets_from_before_ballots_are_decided_and_a_late_node_does_not_displace_them() {
-    let mut cluster = TestCluster::before_the_gate(3, 0);
+    let mut cluster = TestCluster::new(3, 0);
     cluster.silence(&[1, 2, 3]);
     let mut restart = |id, kind, wall_ms| {
         let stored = raised(cluster.stored_in(id, 3, kind, wall_ms), id);

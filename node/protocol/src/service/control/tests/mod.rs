@@ -126,6 +126,7 @@ impl TestCluster {
             stored: stored.clone(),
             is_restored,
             last_stamp: Hlc::at(0),
+            oldest_format: LOWER_FORMAT,
             seed: run_id,
         };
         let mut control = Control::new(self.now, setup).unwrap();
@@ -311,11 +312,11 @@ impl TestCluster {
         self.nodes.get_mut(&to).filter(|_| !is_lost)
     }
 
-    /// Starts a cluster in the format of the previous release.
+    /// Starts a cluster that has not turned the newest format on.
     fn before_the_gate(owners: u64, guests: u64) -> Self {
         let mut cluster = Self::blank(owners + guests);
         let mut plan = plan(owners);
-        plan.gate.format = Gate::OLDEST;
+        plan.gate.format = LOWER_FORMAT;
         cluster.request(1, ClusterRequest::Init(plan));
         cluster.pass(5);
         cluster
@@ -430,4 +431,6 @@ fn join(node: u64) -> RoleChange {
 
 const CLUSTER: ClusterId = ClusterId(7);
 const BUCKET: &str = "users";
+/// Stands for the format of a previous release.
+const LOWER_FORMAT: u8 = Gate::SUPPORTED - 1;
 const TICK_MS: u64 = 20;
