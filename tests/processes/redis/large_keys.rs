@@ -1,52 +1,21 @@
 //! Commands that read only a part of a key get the replies that the whole key would give.
 
-use std::fs;
-
 use anyhow::{Context, ensure};
 use fastrand::Rng;
 
-use super::transactions::run;
 use super::{Connection, Front, Reply, start};
-use protocol::cluster::Gate;
-use starling::FailureCode;
-use starling::wire::Pick;
 use starling_tests::cluster::{Cluster, fetch};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn parts_of_a_key_give_the_replies_of_the_whole_key() -> anyhow::Result<()> {
-    let (mut cluster, first) = start(3).await?;
+    let (cluster, first) = start(3).await?;
     let second = Front::start(&cluster).await?;
     let mut fronts = [first.connect().await?, second.connect().await?];
     compare_with_whole_key(&mut fronts).await?;
     push_at_once(&mut fronts).await?;
     send_little(&cluster, &mut fronts[0]).await?;
     read_in_a_pipeline(&mut fronts[0]).await?;
-    serve_in_format_8(&mut cluster).await?;
     cluster.finish()
-}
-
-/// Until an upgrade is finished, nodes refuse ends and counts, and a front reads the whole key.
-async fn serve_in_format_8(cluster: &mut Cluster) -> anyhow::Result<()> {
-    for at in 0..3 {
-        cluster.node(at).stop().await?;
-        let file = cluster.node(at).data_directory().join("cluster.state");
-        let mut state = fs::read(&file)?;
-        state[0] = Gate::OLDEST;
-        fs::write(file, state)?;
-    }
-    (0..3).try_for_each(|at| cluster.node(at).start())?;
-    cluster.wait_ready().await?;
-    let bucket = cluster.client().await?.bucket("redis-0");
-    let count = Pick::Count(vec![b"e".to_vec().into()]);
-    let refused = bucket.excerpt("k", vec![count]).await.err();
-    let code = refused.as_ref().and_then(|error| error.code());
-    ensure!(
-        code == Some(&FailureCode::UPGRADE_NOT_FINISHED),
-        "{refused:?}"
-    );
-    let front = Front::start(cluster).await?;
-    let lines = "RPUSH key a b = :2; LTRIM key 1 -1 = +OK; LINDEX key 0 = b; LLEN key = :1";
-    run(&mut front.connect().await?, "old", lines).await
 }
 
 /// Runs the same commands on two keys. `STRLEN` makes a transaction read all of the second one.

@@ -55,7 +55,7 @@ impl Front {
     }
 
     /// If it does not start, the error has its log.
-    async fn start_binary(
+    pub(crate) async fn start_binary(
         binary: &Path,
         cluster: &Cluster,
         url_options: &str,

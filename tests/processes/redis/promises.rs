@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 
 use super::transactions::run;
 use super::{Connection, Front, start, start_with};
-use starling_tests::cluster::{Cluster, Options, until};
+use starling_tests::cluster::{Cluster, Options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lock_is_strong_or_refused_with_the_option_that_it_needs() -> anyhow::Result<()> {
@@ -61,7 +61,7 @@ async fn a_multi_writes_several_keys_only_where_that_is_allowed() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fronts_of_an_earlier_release_refuse_nothing_new_until_they_are_made_strict()
+async fn a_front_does_not_start_with_a_name_that_is_not_strict_until_it_is_made_so()
 -> anyhow::Result<()> {
     let cluster = Cluster::start(Options {
         nodes: 1,
@@ -76,30 +76,20 @@ async fn fronts_of_an_earlier_release_refuse_nothing_new_until_they_are_made_str
     ] {
         cluster.run_line(line).await?.expect(0, &[])?;
     }
-    let front = Front::start_with(&cluster, "", "").await?;
-    let mut redis = front.connect().await?;
-    let unsafe_uses = format!("SETNX lock:a 1 = :1; {TRANSFER}; EXEC = [:-5 :5]");
-    run(&mut redis, "", &unsafe_uses).await?;
-    ensure!(lock_like_redisson(&mut redis).await? == "nil");
-    let doctor = cluster.run_line("doctor").await?;
-    doctor.expect(2, &["the fronts named redis", "--strict"])?;
-
-    let until_lock_gets = async |expected| {
-        until("the running front notices the setting", async || {
-            let mut redis = front.connect().await.ok()?;
-            redis.expect("SETNX lock:a 1", expected).await.ok()
-        })
-        .await
-    };
-    Front::start_with(&cluster, "", "--strict").await?;
-    until_lock_gets("-REFUSED").await?;
-    run(&mut redis, "", &format!("{TRANSFER}; EXEC = -EXECABORT")).await?;
-    let doctor = cluster.run_line("doctor").await?;
-    ensure!(doctor.out.contains("ok       Redis fronts"), "{doctor:?}");
-
+    let start = async |options| Front::start_with(&cluster, "", options).await;
+    // The second refusal shows that the first one has stored no mark.
+    for _ in 0..2 {
+        is_refused(start("").await, "start one front with --strict")?;
+    }
+    for options in ["--strict", ""] {
+        let front = start(options).await?;
+        let unsafe_uses = format!("SETNX lock:a 1 = -REFUSED; {TRANSFER}; EXEC = -EXECABORT");
+        run(&mut front.connect().await?, "", &unsafe_uses).await?;
+    }
+    // This is what the restore of an old backup does.
     let undo = cluster.run_line("put redis-settings upgraded ''").await?;
     undo.expect(0, &[])?;
-    until_lock_gets(":0").await?;
+    is_refused(start("").await, "are not strict")?;
     cluster.finish()
 }
 
@@ -117,7 +107,11 @@ async fn a_front_rewrites_the_plain_list_of_prefixes_that_0_2_0_has_stored() -> 
     let other = Front::start_with(&cluster, "", "--strong lock: --strong-pattern *_LOCK").await;
     is_refused(other, "stop all fronts")?;
 
-    let front = Front::start_with(&cluster, "", "--strong lock:").await?;
+    let unconfirmed = Front::start_with(&cluster, "", "--strong lock:").await;
+    is_refused(unconfirmed, "--strict")?;
+    ensure!(settings.get("strong-prefixes").await?.siblings() == [r#"["lock:"]"#]);
+
+    let front = Front::start_with(&cluster, "", "--strong lock: --strict").await?;
     let dialogue = "ZADD scores 1 a = :1; RPUSH log a = :1; SETNX other 1 = :1";
     run(&mut front.connect().await?, "", dialogue).await?;
     let stored = settings.get("strong-prefixes").await?;

@@ -37,4 +37,3 @@ pub use entry::{Contents, Pair, Record};
 pub use keyspace::{DatabaseGeneration, Existing, Keyspace, check_limits, database_of};
 pub use server::Server;
 pub use settings::Settings;
-pub use store::lenient_fronts;

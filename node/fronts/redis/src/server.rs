@@ -62,11 +62,6 @@ impl Server {
         self.listener.address()
     }
 
-    /// Returns whether unsafe locks and transactions are refused.
-    pub fn is_strict(&self) -> bool {
-        self.front.store.is_strict()
-    }
-
     /// Serves `/livez`, `/readyz` and `/metrics`. Returns the bound address.
     pub async fn bind_http(&mut self, address: SocketAddr) -> anyhow::Result<SocketAddr> {
         let listener = TcpListener::bind(address)

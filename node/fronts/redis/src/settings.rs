@@ -17,8 +17,8 @@ pub struct Settings {
     pub strong_prefixes: BTreeSet<String>,
     /// Keys that match one of these `KEYS`-style patterns are linearizable too.
     pub strong_patterns: BTreeSet<String>,
-    /// Whether to make all fronts of this name refuse unsafe locks and transactions. Fronts with a
-    /// new name do that anyway.
+    /// Whether to mark a name as strict whose fronts have accepted unsafe locks and transactions.
+    /// Otherwise a front does not start with such a name.
     pub makes_strict: bool,
     /// Whether a `MULTI` may write several keys, although it is atomic only for each of them.
     pub allows_partial_multi: bool,

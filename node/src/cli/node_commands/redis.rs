@@ -47,10 +47,11 @@ pub(crate) struct RedisOptions {
     /// refused if it has a condition such as NX.
     #[arg(long)]
     allow_partial_multi: bool,
-    /// Make all fronts of this --name refuse locks that are not strong, and a MULTI that writes
-    /// several keys. This is the default, unless the name was first used with 0.6.0 or earlier.
+    /// Confirm that the applications of this --name need no lock that is not strong, and no MULTI
+    /// that writes several keys. A name that was first used before 0.7.0 needs this once, or its
+    /// fronts do not start.
     ///
-    /// To go back, remove the option and run `starling put NAME-settings upgraded ''`.
+    /// The cluster stores the confirmation. Restoring a backup from before it takes it back.
     #[arg(long)]
     strict: bool,
     /// Refuse Lua scripts. Some rate limiters then let everything pass, without an error.
@@ -150,11 +151,6 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
     output.note(format_args!(
         "note: {locks} can be used as a lock; see --strong"
     ));
-    if !server.is_strict() {
-        output.note(
-            "note: unsafe locks, and a MULTI that writes several keys, are accepted; see --strict",
-        );
-    }
     if let Some(token) = &exposure.new_token {
         output.note(format_args!("token: {token}"));
     }

@@ -1,8 +1,5 @@
 //! Refuses what would seem to work, but lacks the guarantee for which clients send it: a lock that
 //! can get two holders, and a transaction that can be half done.
-//!
-//! Fronts that have run before these refusals existed make them only after an operator has made
-//! them [strict](Store::is_strict), because an upgrade must not stop an application.
 
 use super::Front;
 use super::request::Step;
@@ -18,15 +15,14 @@ pub(super) fn check_lock(
     command: &Command,
     call: &Call,
 ) -> Result<(), Reply> {
-    let store = &front.store;
-    if store.is_strict() && call.takes_lock_of_redisson() {
+    if call.takes_lock_of_redisson() {
         return Err(Reply::unsupported(NO_REDISSON));
     }
     match call.lock_sign(command) {
         None => {}
-        Some(_) if store.settings.is_strong(&call.key) => {}
-        Some(LockSign::Named(option)) if store.is_strict() => return Err(weak_lock(&option)),
-        Some(LockSign::Named(_) | LockSign::Token) => front.log.warn_of_lock(client),
+        Some(_) if front.store.settings.is_strong(&call.key) => {}
+        Some(LockSign::Named(option)) => return Err(weak_lock(&option)),
+        Some(LockSign::Token) => front.log.warn_of_lock(client),
     }
     Ok(())
 }
@@ -34,7 +30,7 @@ pub(super) fn check_lock(
 /// Refuses a transaction that takes an unsafe lock by writing the key that it watches.
 pub(super) fn check_watched(store: &Store, steps: &[Step]) -> Result<(), Reply> {
     let write = writes(steps).find(|call| call.writes != Writes::Delete);
-    let write = write.filter(|call| store.is_strict() && !store.settings.is_strong(&call.key));
+    let write = write.filter(|call| !store.settings.is_strong(&call.key));
     match write.and_then(|call| option_for_lock(&call.key)) {
         Some(option) => Err(weak_lock(&option)),
         None => Ok(()),
@@ -43,7 +39,7 @@ pub(super) fn check_watched(store: &Store, steps: &[Step]) -> Result<(), Reply> 
 
 /// Refuses a transaction that writes several keys.
 pub(super) fn check_atomic(store: &Store, steps: &[Step]) -> Result<(), Reply> {
-    if !store.is_strict() || store.settings.allows_partial_multi {
+    if store.settings.allows_partial_multi {
         return Ok(());
     }
     let mut writes = writes(steps);

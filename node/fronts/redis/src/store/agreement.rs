@@ -4,25 +4,25 @@
 //! | key | value |
 //! |---|---|
 //! | `strong-prefixes` | JSON: an object with the lists `patterns` and `prefixes` |
-//! | `upgraded` | nothing, or `strict`. It lasts when an operator deletes the other key |
+//! | `upgraded` | `strict`. It lasts when an operator deletes the other key |
 //!
 //! Version 0.2.0 stored a plain list of prefixes, which a front rewrites when it starts. A front of
 //! that version would take a sorted set for a missing key, and refuses to serve from then on.
 //!
-//! Fronts up to 0.6.0 ask only whether `upgraded` exists. `strict` is its value, and no key of its
-//! own, so that restoring their backup beside a new front also restores their behaviour.
+//! A name that was first used before 0.7.0 is not strict until an operator says so: `upgraded` is
+//! empty or missing, also after the restore of an old backup. Its applications may rely on unsafe
+//! locks and transactions, so a front refuses to start instead of failing their commands.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::Store;
 use crate::settings::Settings;
-use starling::{Bucket, Client, Error, ErrorKind, Kind, Read, Scope};
+use starling::{Bucket, Client, ErrorKind, Read, Scope};
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -32,29 +32,6 @@ enum Stored {
         prefixes: BTreeSet<String>,
         patterns: BTreeSet<String>,
     },
-}
-
-/// Returns the names of the fronts that accept unsafe locks and transactions.
-pub async fn lenient_fronts(client: &Client) -> Result<Vec<String>, Error> {
-    let topology = client.topology();
-    let mut names = Vec::new();
-    for bucket in topology.buckets() {
-        let name = bucket.name.strip_suffix("-settings");
-        let has_database = |name: &&str| topology.bucket(&format!("{name}-0")).is_some();
-        let Some(name) = name
-            .filter(has_database)
-            .filter(|_| bucket.kind == Kind::Value)
-        else {
-            continue;
-        };
-        let settings = client.bucket(&bucket.name);
-        if !settings.get(PREFIXES).await?.siblings().is_empty()
-            && !says_strict(&settings.get(UPGRADED).await?)
-        {
-            names.push(name.to_owned());
-        }
-    }
-    Ok(names)
 }
 
 impl Store {
@@ -86,7 +63,8 @@ impl Store {
         store.check_agreement(Scope::Local).await.map(|_| store)
     }
 
-    /// Stores the settings of this front if there are none, or only a plain list.
+    /// Stores the settings of this front if there are none, or only a plain list. Fails if they
+    /// differ from the stored ones, or if the name is not strict and may not be made so.
     pub(super) async fn agree(&self) -> anyhow::Result<()> {
         let bucket = self.settings_bucket();
         let topology = self.client.topology();
@@ -101,50 +79,33 @@ impl Store {
         }
         let stored = self.check_agreement(Scope::Local).await?;
         let (text, is_missing) = (self.agreement_text(), stored.siblings().is_empty());
-        if stored.siblings().iter().any(|stored| *stored == text) {
-            return Ok(());
-        }
         if is_missing && !is_first {
             self.check_nothing_is_hidden().await?;
         }
-        let store = async {
-            let upgraded = bucket.get(UPGRADED).scope(Scope::Each).await?;
-            if upgraded.siblings().is_empty() {
-                let value = if is_new && is_missing { STRICT } else { "" };
-                bucket.put(UPGRADED, value).scope(Scope::Each).await?;
-            }
-            // If two fronts start at once, at least one of them sees the other's settings.
-            let mut put = bucket.put(PREFIXES, text).scope(Scope::Each);
-            if !is_missing {
-                put = put.context(stored.context());
-            }
-            put.await
-        };
-        store.await.context(NEEDS_ALL_REGIONS)?;
-        self.check_agreement(Scope::Each).await.map(drop)
-    }
-
-    /// Makes all fronts strict if this one was told to, and learns whether they are.
-    pub(super) async fn agree_on_strictness(&self) -> anyhow::Result<()> {
-        let read = self.read_strictness().await?;
-        if self.settings.makes_strict && !self.is_strict() {
-            let put = self.settings_bucket().put(UPGRADED, STRICT);
-            let put = put.context(read.context()).scope(Scope::Each);
-            put.await.context(NEEDS_ALL_REGIONS)?;
-            self.is_strict.store(true, Ordering::Relaxed);
+        let mark = bucket.get(UPGRADED).await?;
+        if !says_strict(&mark) {
+            let is_unused = is_new && is_missing && mark.siblings().is_empty();
+            ensure!(
+                is_unused || self.settings.makes_strict,
+                "the fronts named {} are not strict: they have granted locks on any key, and run a \
+                 MULTI that writes several keys, which this version refuses; nothing was changed: \
+                 name all locks with --strong, add --allow-partial-multi where MULTI is only a \
+                 pipeline, and start one front with --strict",
+                self.settings.name
+            );
+            let put = bucket.put(UPGRADED, STRICT).context(mark.context());
+            put.scope(Scope::Each).await.context(NEEDS_ALL_REGIONS)?;
         }
-        Ok(())
-    }
-
-    pub(super) async fn read_strictness(&self) -> Result<Read, Error> {
-        let read = self.settings_bucket().get(UPGRADED).await?;
-        self.is_strict.store(says_strict(&read), Ordering::Relaxed);
-        Ok(read)
-    }
-
-    /// Returns whether this front refuses unsafe locks and transactions.
-    pub(crate) fn is_strict(&self) -> bool {
-        self.is_strict.load(Ordering::Relaxed)
+        if stored.siblings().iter().any(|stored| *stored == text) {
+            return Ok(());
+        }
+        // If two fronts start at once, at least one of them sees the other's settings.
+        let mut put = bucket.put(PREFIXES, text).scope(Scope::Each);
+        if !is_missing {
+            put = put.context(stored.context());
+        }
+        put.await.context(NEEDS_ALL_REGIONS)?;
+        self.check_agreement(Scope::Each).await.map(drop)
     }
 
     /// Reads the stored choice of strong keys. Fails if it differs from this front's.
@@ -185,7 +146,7 @@ impl Store {
     }
 }
 
-/// A sibling with another value counts against it, so that a plain `put` turns strictness off.
+/// A sibling with another value counts against it, as it does for fronts of 0.7.0.
 fn says_strict(upgraded: &Read) -> bool {
     let values = upgraded.siblings();
     !values.is_empty() && values.iter().all(|value| value == STRICT)

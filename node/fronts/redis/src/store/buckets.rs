@@ -27,7 +27,6 @@ impl Store {
     /// Agrees with the other fronts, and opens the first database.
     pub(crate) async fn prepare(&self) -> anyhow::Result<()> {
         self.agree().await?;
-        self.agree_on_strictness().await?;
         self.look_for_move().await?;
         self.database(0).await.map(drop).map_err(Reply::into_error)
     }
@@ -38,7 +37,6 @@ impl Store {
     /// If the cluster's choice of strong keys has changed.
     pub(crate) async fn probe(&self) -> anyhow::Result<()> {
         self.look_for_move().await.ok();
-        self.read_strictness().await.ok();
         let known = Vec::from_iter(lock(&self.databases).keys().copied());
         for number in known {
             // A command reports the error, and the old defaults serve until then.

@@ -133,9 +133,6 @@ impl Batch<'_> {
                     let found = Box::pin(pages::read(bucket, key)).await?;
                     Ok(commit.handle_read(Some(found), self.missing()))
                 }
-                Step::ReadExcerpt(ref picks) if !bucket.can_pick(picks) => {
-                    Ok(commit.handle_read(None, self.missing()))
-                }
                 Step::ReadExcerpt(ref picks) => {
                     let read = || bucket.excerpt(key, picks.clone());
                     // A shared read has the rows of one owner, and a count needs those of a quorum.

@@ -32,7 +32,6 @@ use crate::metrics::Metrics;
 use crate::mutex::lock;
 use crate::resp::Reply;
 use crate::settings::Settings;
-pub use agreement::lenient_fronts;
 use buckets::Database;
 use failure::reply_of;
 use gathering::Gathering;
@@ -54,8 +53,6 @@ pub(crate) struct Store {
     opening: tokio::sync::Mutex<()>,
     /// The waiting jobs of each key. A key has an entry for as long as a task works on it.
     queues: Mutex<HashMap<KeyName, VecDeque<Job>>>,
-    /// The fronts of this name refuse unsafe locks and transactions.
-    is_strict: AtomicBool,
     /// Another process copies from a Redis into these databases.
     is_moving: AtomicBool,
     /// A copy from Redis may have left a write at a single owner.
@@ -91,7 +88,6 @@ impl Store {
             databases: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             queues: Mutex::default(),
-            is_strict: AtomicBool::new(false),
             is_moving: AtomicBool::new(false),
             reads_all_owners: AtomicBool::new(false),
             sizes: Mutex::default(),

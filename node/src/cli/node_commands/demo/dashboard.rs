@@ -128,6 +128,8 @@ impl Dashboard {
 fn redis_settings() -> redis_front::Settings {
     redis_front::Settings {
         strong_prefixes: ["lock:".to_owned()].into(),
+        // A demo may continue with the data of an earlier release, and has no `--strict`.
+        makes_strict: true,
         ..redis_front::Settings::default()
     }
 }

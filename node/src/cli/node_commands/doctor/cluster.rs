@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{DAY, Finding, Report, fronts};
+use super::{DAY, Finding, Report};
 use client_commands::text::shell_word;
 use protocol::health::{PartitionState, Verdict};
 use ring::{NodeId, ReplicaCount};
@@ -68,7 +68,6 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
             )
         }),
     );
-    fronts::check(&client, report).await;
     client.close().await;
     Some(summary.status)
 }

@@ -2,7 +2,6 @@
 
 mod bundle;
 mod cluster;
-mod fronts;
 mod machine;
 
 use std::fmt::Display;
