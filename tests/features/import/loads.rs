@@ -86,7 +86,7 @@ async fn a_resumed_import_of_values_writes_each_once() -> anyhow::Result<()> {
         ("", "--replace", vec![], "began without --replace"),
         ("", "--skip-footer 2", vec![], "options of its first run"),
         ("", "", vec![late, forgotten()], present),
-        // This import begins with single writes, as those of 0.6.0 do.
+        // This import begins with single writes.
         ("--replace", "", vec![], present),
     ];
     for (case, (first, second, changes, result)) in cases.into_iter().enumerate() {

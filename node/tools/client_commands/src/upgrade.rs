@@ -21,9 +21,7 @@ pub enum UpgradeCommand {
     /// It needs an admin, and every node with a role must answer that it supports the format. Until
     /// then you can go back to the previous version. Afterwards that version refuses to start.
     ///
-    /// Until then, exports and listings read each key separately, and a scan of maps, sets or lists
-    /// reads up to 4,096 rows whatever its limit. A new cluster starts with the newest format that
-    /// its nodes support.
+    /// A new cluster starts with the newest format that its nodes support.
     Finish,
 }
 

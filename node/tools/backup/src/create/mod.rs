@@ -190,10 +190,7 @@ impl<'a> Run<'a> {
                 "the cluster has formed again during the backup; no backup was made".to_owned(),
             ));
         }
-        match self.nodes.revoked_keys().await? {
-            Some(keys) => manifest.revoked_keys = keys,
-            None => self.warn(NO_REVOCATIONS.to_owned()),
-        }
+        manifest.revoked_keys = self.nodes.revoked_keys().await?;
         let restores = Restores::read(self.nodes.client, &manifest.buckets).await;
         manifest.restoring = restores.since(&self.restores, &manifest.buckets, self.report);
         let added = manifest
@@ -285,8 +282,6 @@ impl<'a> Run<'a> {
 /// The minimum journal retention. Even a full backup needs the journal, for changes made during its
 /// scan.
 const MIN_KEEP_MS: u64 = 600_000;
-const NO_REVOCATIONS: &str = "this backup does not list the revoked keys, because nodes of version \
-                              0.6.0 and earlier show them only to admins: upgrade the nodes";
 const RUNS: usize = 3;
 const PARTITIONS_AT_ONCE: usize = 4;
 const SAVE_EVERY: Duration = Duration::from_millis(500);

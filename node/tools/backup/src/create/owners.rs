@@ -18,7 +18,7 @@ use ring::{NodeId, Region};
 use starling::wire::{
     BackupBucket, BackupPage, BackupRead, BackupRequest, BackupResponse, RevokedKey, WatchStart,
 };
-use starling::{Client, ClusterMap, FailureCode, NodeInfo};
+use starling::{Client, ClusterMap, NodeInfo};
 
 /// A run's access to the cluster, which remembers unresponsive nodes.
 pub(super) struct Nodes<'a> {
@@ -44,12 +44,8 @@ impl<'a> Nodes<'a> {
     /// Merges the nodes' lists of buckets. If nodes disagree on a bucket's generation, the latest
     /// wins.
     pub(super) async fn buckets(&self) -> Result<Vec<BackupBucket>, Error> {
-        let ask = async |node| {
-            let request = BackupRequest::BucketsWithDefinitions;
-            self.ask(0, node, request, TIMEOUT).await
-        };
         let mut all = Vec::new();
-        for answer in self.ask_all(ask).await? {
+        for answer in self.ask_all(BackupRequest::BucketsWithDefinitions).await? {
             if let BackupResponse::Buckets(buckets) = answer {
                 all.extend(buckets);
             }
@@ -61,37 +57,20 @@ impl<'a> Nodes<'a> {
         Ok(all)
     }
 
-    /// Unites the nodes' lists of revoked keys. Returns `None` if no node shows its list: nodes of
-    /// 0.6.0 show it only to clients that may read all access rules.
-    pub(super) async fn revoked_keys(&self) -> Result<Option<Vec<RevokedKey>>, Error> {
-        let ask = async |node| match self.ask(0, node, BackupRequest::RevokedKeys, TIMEOUT).await {
-            (asked, Err(error)) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => {
-                let list = self.client.access_list().on_node(node).timeout(TIMEOUT);
-                let answer = match list.await {
-                    Ok(list) => Ok(Some(BackupResponse::RevokedKeys(list.revoked))),
-                    Err(error) if error.is_transient() => Err(error),
-                    Err(_) => Ok(None),
-                };
-                (asked, answer)
-            }
-            asked => asked,
-        };
-        let mut all: Option<BTreeMap<_, _>> = None;
-        for answer in self.ask_all(ask).await? {
+    /// Unites the nodes' lists of revoked keys.
+    pub(super) async fn revoked_keys(&self) -> Result<Vec<RevokedKey>, Error> {
+        let mut all = BTreeMap::new();
+        for answer in self.ask_all(BackupRequest::RevokedKeys).await? {
             if let BackupResponse::RevokedKeys(keys) = answer {
-                let keys = keys.into_iter().map(|key| (key.id, key));
-                all.get_or_insert_default().extend(keys);
+                all.extend(keys.into_iter().map(|key| (key.id, key)));
             }
         }
-        Ok(all.map(|all| all.into_values().collect()))
+        Ok(all.into_values().collect())
     }
 
     /// Asks the nodes of all regions that are not omitted, and returns the answers that arrive in
     /// time.
-    async fn ask_all(
-        &self,
-        ask: impl AsyncFn(NodeId) -> Asked,
-    ) -> Result<Vec<BackupResponse>, Error> {
+    async fn ask_all(&self, request: BackupRequest) -> Result<Vec<BackupResponse>, Error> {
         let map = self.client.topology();
         let is_omitted = |node| {
             map.all_regions()
@@ -100,7 +79,8 @@ impl<'a> Nodes<'a> {
         };
         let nodes = map.nodes().map(|node| node.node);
         let nodes: Vec<_> = nodes.filter(|node| !is_omitted(*node)).collect();
-        let mut pending: FuturesUnordered<_> = nodes.iter().map(|&node| ask(node)).collect();
+        let ask = |&node: &NodeId| self.ask(0, node, request.clone(), TIMEOUT);
+        let mut pending: FuturesUnordered<_> = nodes.iter().map(ask).collect();
         let mut survey = Survey::new(self.now(), vec![nodes]);
         let mut answers = Vec::new();
         let mut last = None;

@@ -61,7 +61,7 @@ pub struct Manifest {
     /// restore reads, as far as they are known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restoring: BTreeMap<String, BTreeSet<BackupId>>,
-    /// The private keys that the cluster had revoked. Versions up to 0.6.0 ignore them.
+    /// The private keys that the cluster had revoked. Backups before 0.7.0 list none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked_keys: Vec<RevokedKey>,
 }

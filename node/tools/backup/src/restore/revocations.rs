@@ -13,8 +13,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::{Event, Restore};
 use crate::error::{Error, persist};
 use crate::repository::Folder;
+use starling::ErrorKind;
 use starling::wire::{BackupRequest, BackupResponse, CertifiedKey, RevokedKey};
-use starling::{ErrorKind, FailureCode};
 
 impl Restore<'_> {
     /// Returns the saved revocations that the cluster is not known to have. Only a restore of all
@@ -74,7 +74,10 @@ impl Restore<'_> {
                 None => match self.revoke_everywhere(key).await {
                     Ok(true) => return,
                     Ok(false) => UNCONFIRMED.to_owned(),
-                    Err(Error::Cluster(error)) if concerns_one_key(&error) => error.to_string(),
+                    // A bad request concerns only this key.
+                    Err(Error::Cluster(error)) if error.kind() == ErrorKind::BadRequest => {
+                        error.to_string()
+                    }
                     Err(Error::Cluster(error)) => {
                         obstacle.borrow_mut().insert(error.to_string()).clone()
                     }
@@ -104,11 +107,6 @@ impl Restore<'_> {
         }
         Ok(false)
     }
-}
-
-/// A node of 0.6.0 refuses the request as unknown, whatever the key.
-fn concerns_one_key(error: &starling::Error) -> bool {
-    error.kind() == ErrorKind::BadRequest && error.code() != Some(&FailureCode::UNKNOWN_REQUEST)
 }
 
 const MANIFESTS_AT_ONCE: usize = 8;

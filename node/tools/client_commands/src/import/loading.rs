@@ -52,7 +52,7 @@ pub(super) fn choose(
     let is_plain_bucket = plan.has_siblings()
         && plan.bucket_ttl.key_expiry.is_none()
         && !map.bucket(&plan.bucket).is_some_and(|bucket| bucket.sloppy);
-    if are_keys_distinct && is_plain_bucket && !plan.replaces && client.takes_plain_loads() {
+    if are_keys_distinct && is_plain_bucket && !plan.replaces {
         progress.begin_loads(digest);
     }
     Ok(())

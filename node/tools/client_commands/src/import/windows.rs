@@ -18,8 +18,7 @@
 //!
 //! A load has up to 100 keys, and each keeps its own error, time to live and share of a quota. A
 //! record above 16 KiB is written alone. A whole file is written without loads if it repeats a key,
-//! with `--replace`, into a bucket that is sloppy, strong or has a key expiry, and before the
-//! cluster has finished its upgrade from 0.6.0.
+//! with `--replace`, and into a bucket that is sloppy, strong or has a key expiry.
 
 use std::collections::BTreeMap;
 

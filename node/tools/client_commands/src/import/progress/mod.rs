@@ -385,7 +385,7 @@ fn millis(time: Duration) -> u64 {
 /// Version of the file format. Version 1 numbered records by line feeds. In version 2, the
 /// operation ids depended only on plan, file and cluster.
 const VERSION: u8 = 4;
-/// An import without loads keeps the format of 0.6.0, so that release can continue the import.
+/// The version of an import without loads, which 0.7.0 writes and expects too.
 const VERSION_WITHOUT_LOADS: u8 = 3;
 
 #[cfg(test)]
