@@ -1,6 +1,6 @@
 //! A rolling upgrade from the previous release, back and forth, and then `upgrade finish` and
-//! `access enforce`, all while clients write. The history is checked afterwards. Also the start on
-//! data of a retired format.
+//! `access enforce`, all while clients write. The history is checked afterwards. Also the programs
+//! of that release beside new nodes, and the start on data of a retired format.
 //!
 //! `make upgrade` builds the previous release and runs the ignored tests. `STARLING_PREDECESSOR` is
 //! the path of its binary.
@@ -8,18 +8,21 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{env, fs};
 
 use anyhow::{Context, ensure};
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
+use crate::redis::Front;
 use protocol::cluster::Gate;
 use starling::field::Counter;
 use starling::{FailureCode, Kind};
-use starling_tests::cluster::{Cluster, Node, Options, starling};
+use starling_tests::cluster::{Cluster, Node, Options, starling, timeout_variable};
 use starling_tests::environment::number;
 use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients, make_bucket};
 
@@ -55,15 +58,8 @@ async fn nodes_that_start_together_on_a_retired_format_raise_it_although_a_membe
         .run_line("get commands key -r 3")
         .await?
         .expect(0, &["x"])?;
-    let index = "index create maps age --within-partition-key";
-    for (line, code, text) in [
-        ("bucket create maps --kind map", 0, ""),
-        (index, 1, "upgrade finish"),
-        ("upgrade finish", 0, "is turned on"),
-        (index, 0, "within a partition key"),
-    ] {
-        cluster.run_line(line).await?.expect(code, &[text])?;
-    }
+    let finished = cluster.run_line("upgrade finish").await?;
+    finished.expect(0, &["turned on already"])?;
     cluster.finish()
 }
 
@@ -85,14 +81,37 @@ async fn a_node_does_not_raise_its_format_beside_members_with_a_retired_one() ->
     ensure!(!node.wait_end().await?.success());
     let log = node.log()?;
     ensure!(
-        log.contains("running with format 7") && log.contains("stop all nodes"),
+        log.contains("running with format 8") && log.contains("upgrade finish"),
         "{log}"
     );
     assert_eq!(files_in(node.data_directory())?, before);
-    node.set_binary(Some(old))?;
+    node.set_binary(Some(old.clone()))?;
     node.start()?;
     cluster.wait_ready().await?;
-    assert_eq!(format_of(&cluster).await?, 7);
+    let refused = cluster.run_line("bucket list").await?;
+    refused.expect(1, &["a format before 9", "upgrade finish"])?;
+
+    // The advice of both refusals works.
+    run_script(&cluster, &old, "s upgrade finish", "is turned on").await?;
+    let node = cluster.node(0);
+    node.stop().await?;
+    node.set_binary(None)?;
+    node.start()?;
+    cluster.wait_ready().await?;
+    assert_eq!(format_of(&cluster).await?, Gate::OLDEST);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binary of an earlier release: make upgrade"]
+async fn the_programs_of_the_previous_release_work_with_new_nodes() -> anyhow::Result<()> {
+    let old = predecessor()?;
+    let cluster = Cluster::start(Options::default()).await?;
+    for (script, expected) in OLD_COMMANDS {
+        run_script(&cluster, &old, script, expected).await?;
+    }
+    use_fronts_of_both_releases(&cluster, &old).await?;
+    use_the_old_gateway(&cluster, &old).await?;
     cluster.finish()
 }
 
@@ -129,16 +148,10 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
             }
             change_a_bucket(&cluster, &format!("b-{round}-{at}")).await?;
             use_a_document(&client, &format!("{round}-{at}")).await?;
-            if (round, at) == (0, 0) {
-                let refused = cluster.run_line("upgrade finish").await?;
-                refused.expect(1, &["nothing was changed", "n2", "n3"])?;
-            }
         }
     }
-    use_the_old_command(&cluster, &old, "2-2").await?;
     finish_and_enforce(&mut cluster, &old).await?;
     use_a_document(&client, "finished").await?;
-    use_the_old_command(&cluster, &old, "finished").await?;
     back_up(&cluster, [&new, &old, &new]).await?;
     shared.attempts_more(ATTEMPTS, MAX_WAIT).await;
     shared.stop();
@@ -161,12 +174,12 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
     cluster.finish()
 }
 
-/// Opens the gate and enforces the rules. Then the old command works within them, and the old node
-/// no longer starts.
+/// Finishes the upgrade, which has no new format to turn on, and enforces the rules. Then the old
+/// command works within them, and the way back stays open.
 async fn finish_and_enforce(cluster: &mut Cluster, old: &Path) -> anyhow::Result<()> {
     for (line, expected) in [
-        ("upgrade status", "until then you can go back"),
-        ("upgrade finish", "is turned on"),
+        ("upgrade status", "no upgrade is under way"),
+        ("upgrade finish", "turned on already"),
         ("access grant shop read,write commands", "granted"),
         ("access enforce", "enforced"),
     ] {
@@ -187,10 +200,6 @@ async fn finish_and_enforce(cluster: &mut Cluster, old: &Path) -> anyhow::Result
     let node = cluster.node(0);
     node.stop().await?;
     node.set_binary(Some(old.to_owned()))?;
-    node.start()?;
-    ensure!(!node.wait_end().await?.success());
-    ensure!(node.log()?.contains(&format!("format {}", Gate::SUPPORTED)));
-    node.set_binary(None)?;
     node.start()?;
     cluster.wait_ready().await
 }
@@ -253,13 +262,7 @@ async fn update_an_expiring_value(client: &starling::Client, key: &str) -> anyho
         refusal.code() == Some(&FailureCode::VALUE_EXPIRES),
         "{refusal}"
     );
-    if let Err(refusal) = update().keep_ttl().await {
-        let is_mixed = key != "finished";
-        ensure!(
-            is_mixed && refusal.to_string().contains("runs 0.6.0"),
-            "{refusal}"
-        );
-    }
+    update().keep_ttl().await?;
     update().no_ttl().await?;
     Ok(())
 }
@@ -292,72 +295,84 @@ async fn use_a_document(client: &starling::Client, key: &str) -> anyhow::Result<
     find_within_a_key(client, key).await
 }
 
-/// A find within a key is exact, or names the release that refuses it.
 async fn find_within_a_key(client: &starling::Client, key: &str) -> anyhow::Result<()> {
-    let (accounts, is_mixed) = (client.bucket("accounts"), key != "finished");
-    let find = accounts.find_within(key, "age").eq(37);
-    match find.timeout(Duration::from_secs(60)).count(9).await {
-        Ok(count) => ensure!(count == 1),
-        Err(refusal) => ensure!(
-            is_mixed && refusal.to_string().contains("runs 0.6.0"),
-            "{refusal}"
-        ),
-    }
-    let index = client
-        .create_index("accounts", "age")
-        .numbers()
-        .named("within");
-    match index.within_partition_key().await {
-        Ok(_) => ensure!(!is_mixed),
-        Err(refusal) => {
-            ensure!(
-                is_mixed && refusal.to_string().contains("upgrade finish"),
-                "{refusal}"
-            );
-        }
-    }
+    let find = client.bucket("accounts").find_within(key, "age").eq(37);
+    ensure!(find.timeout(Duration::from_secs(60)).count(9).await? == 1);
+    let index = client.create_index("accounts", "age").numbers();
+    index.named("within").within_partition_key().await?;
     let listed = client.index_definitions("accounts").await?;
-    ensure!(listed.iter().any(|index| index.is_within_partition_key) != is_mixed);
+    ensure!(listed.iter().any(|index| index.is_within_partition_key));
     Ok(())
 }
 
-/// The programs of the previous release work with documents, strong keys and backups.
-async fn use_the_old_command(cluster: &Cluster, old: &Path, key: &str) -> anyhow::Result<()> {
-    let backups = cluster.directory().join(format!("backups-{key}"));
-    let backups = backups.display();
-    let version = format!("$(\"$0\" get jobs {key} 2>&1 | sed -n 's/^version: //p')");
+/// Runs a shell script in the cluster's directory. Its function `s` is the binary.
+async fn run_script(
+    cluster: &Cluster,
+    binary: &Path,
+    script: &str,
+    expected: &str,
+) -> anyhow::Result<()> {
+    let mut command = Command::new("sh");
+    command.arg("-ec");
+    command.arg(format!("s() {{ \"$0\" \"$@\"; }}; {script}"));
+    command.arg(binary).current_dir(cluster.directory());
+    command.env("STARLING_URL", cluster.url());
+    let output = command.envs(timeout_variable()).output().await?;
+    let has_it = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains(expected);
+    let is_expected = has_it(&output.stdout) || has_it(&output.stderr);
+    ensure!(
+        output.status.success() && is_expected,
+        "{script}: {output:?}"
+    );
+    Ok(())
+}
+
+/// The fronts share their keys, and the old one takes the name that the new one has begun as
+/// strict.
+async fn use_fronts_of_both_releases(cluster: &Cluster, old: &Path) -> anyhow::Result<()> {
+    let new_front = Front::start(cluster).await?;
+    let old_front = Front::start_binary(old, cluster, "", "--strong lock:").await?;
+    let (mut new, mut old) = (new_front.connect().await?, old_front.connect().await?);
     for (line, expected) in [
-        (format!("get accounts {key}"), "newsletter"),
-        (format!("map update accounts {key} 'incr visits 5'"), ""),
-        (
-            format!("get accounts {key} --field visits --kind counter"),
-            "5",
-        ),
-        ("find accounts age 37 -r 3 --timeout 60s".to_owned(), key),
-        ("bucket create jobs --kind strong".to_owned(), ""),
-        (format!("put jobs {key} first --if-absent --ttl 48h"), ""),
-        (format!("put jobs {key} second --if-version {version}"), ""),
-        (format!("get jobs {key}"), "second"),
-        ("keys jobs".to_owned(), key),
-        ("lock jobs report -- echo held".to_owned(), "held"),
-        (format!("backup create {backups}"), ""),
-        (
-            format!("restore {backups} --bucket accounts --into copy-{key}"),
-            "",
-        ),
-        (format!("get copy-{key} {key}"), "newsletter"),
-        ("index list | grep -c within; true".to_owned(), "0"),
-        (
-            "find accounts within 37 2>&1; true".to_owned(),
-            "nothing was read",
-        ),
+        ("RPUSH jobs a b c", ":3"),
+        ("LPOP jobs", "a"),
+        ("LLEN jobs", ":2"),
+        ("INCR visits", ":1"),
+        ("SETNX lock:job 1", ":1"),
+        ("SETNX mutex 1", "-REFUSED"),
     ] {
-        let mut command = Command::new("sh");
-        command.env("STARLING_URL", cluster.url());
-        command.arg("-c").arg(format!("\"$0\" {line}")).arg(old);
-        let output = command.output().await?;
-        let is_expected = String::from_utf8_lossy(&output.stdout).contains(expected);
-        ensure!(output.status.success() && is_expected, "{line}: {output:?}");
+        old.expect(line, expected).await?;
+    }
+    new.expect("LPOP jobs", "b").await?;
+    new.expect("SETNX lock:job 1", ":0").await?;
+    old.expect("LPOP jobs", "c").await
+}
+
+/// Replaces a value on the condition of its tag, which the gateway takes from a context token.
+async fn use_the_old_gateway(cluster: &Cluster, old: &Path) -> anyhow::Result<()> {
+    let token = "the-token-of-the-old-gateway";
+    fs::write(cluster.directory().join("gateway-token"), token)?;
+    let user = cluster.certificates().client("gateway")?;
+    let mut gateway = Command::new(old)
+        .args("gateway --listen 127.0.0.1:0 --token-file gateway-token".split(' '))
+        .args(["--seed", &cluster.url_as(&user)])
+        .envs(timeout_variable())
+        .current_dir(cluster.directory())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let mut lines = BufReader::new(gateway.stdout.take().context("no output")?).lines();
+    let line = lines.next_line().await?.context("the gateway has ended")?;
+    let url = line.trim_start_matches("listening on ");
+    let url = format!("{url}/v1/buckets/values/keys/a");
+    let http = reqwest::Client::builder().no_proxy().build()?;
+    let read = http.get(&url).bearer_auth(token).send().await?;
+    let tag = read.headers().get("etag").context("the read has no tag")?;
+    for status in [200, 412] {
+        let put = http.put(&url).bearer_auth(token).header("if-match", tag);
+        let put = put.header("content-type", "text/plain").body("third");
+        let answer = put.send().await?;
+        ensure!(answer.status() == status, "{answer:?}");
     }
     Ok(())
 }
@@ -375,13 +390,13 @@ async fn start_with(binary: &Path) -> anyhow::Result<Cluster> {
     .await
 }
 
-/// Stops all nodes, and makes their states those of format 7, which differ only in the first byte.
+/// Stops all nodes, and makes their states those of format 8, which differ only in the first byte.
 async fn stop_in_retired_format(cluster: &mut Cluster) -> anyhow::Result<()> {
     for at in 0..cluster.nodes().len() {
         cluster.node(at).stop().await?;
         let file = state_file(cluster.node(at));
         let mut state = fs::read(&file)?;
-        state[0] = 7;
+        state[0] = 8;
         fs::write(file, state)?;
     }
     Ok(())
@@ -423,6 +438,57 @@ async fn write_and_read(binary: &Path, url: &str, key: &str) -> anyhow::Result<(
     Ok(())
 }
 
+/// Scripts that build on each other, each with a part of its output.
+const OLD_COMMANDS: &[(&str, &str)] = &[
+    ("s bucket create values; s put values a first", ""),
+    (
+        "token=$(s get values a --json | sed 's/.*\"context\": *\"\\([^\"]*\\)\".*/\\1/'); \
+         s put values a second --if-unchanged --context \"$token\"",
+        "",
+    ),
+    (
+        "s put values b other; s mget values a b c || true",
+        "second",
+    ),
+    ("s put values p x --sort one; s scan values p", "one"),
+    ("s keys values", "b"),
+    ("s delete values b; s get values b || echo gone", "gone"),
+    (
+        "printf 'id,city,age\\nada,London,36\\nbob,Paris,41\\n' >people.csv; \
+         s import people.csv --bucket people --kind map --key-field id",
+        "",
+    ),
+    ("s map update people ada 'incr visits 5'", ""),
+    ("s get people ada --field visits --kind counter", "5"),
+    ("s index create people city", ""),
+    ("s find people city Paris -r 3", "bob"),
+    ("s index create people age --numbers", ""),
+    ("s find people age --from 40 -r 3", "bob"),
+    (
+        "s index create people age --name inner --numbers --within-partition-key; s index list",
+        "within a partition key",
+    ),
+    ("s find people inner --within ada --from 30 -r 3", "London"),
+    ("s export people --format csv --records", "Paris"),
+    (
+        "s export values -o values.jsonl; s import values.jsonl --bucket loaded --kind value; \
+         s get loaded a",
+        "second",
+    ),
+    (
+        "s bucket create jobs --kind strong; s put jobs j first --if-absent --ttl 48h; \
+         s put jobs j second --if-version $(s get jobs j 2>&1 | sed -n 's/^version: //p'); \
+         s get jobs j",
+        "second",
+    ),
+    ("s lock jobs report -- echo held", "held"),
+    (
+        "s backup create backups; s restore backups --bucket people --into copy; \
+         s find copy city London -r 3",
+        "ada",
+    ),
+    ("s upgrade status", "no upgrade is under way"),
+];
 /// Operations of the sessions between two restarts.
 const ATTEMPTS: usize = 300;
 const MAX_WAIT: Duration = Duration::from_secs(10);

@@ -272,7 +272,7 @@ fn strong_requests(admin: &Client) -> Vec<Request> {
         wait_ms: 0,
         timeout_ms: TIMEOUT_MS,
     }));
-    all.push(Request::Backup(BackupRequest::Buckets));
+    all.push(Request::Backup(BackupRequest::BucketsWithDefinitions));
     all.push(Request::Leases(KeysRequest {
         bucket: bucket(),
         ring_partition: 0,

@@ -83,11 +83,7 @@ fn requests() -> Vec<Row> {
             "Start a new session. One that touches most of 4,096 partitions is too large",
         ),
         ("request", bytes(wire::MAX_MESSAGE), ""),
-        (
-            "response",
-            bytes(wire::MAX_RESPONSE),
-            "Clients of 0.6.0 and earlier take 8 MiB",
-        ),
+        ("response", bytes(wire::MAX_RESPONSE), ""),
     ]
 }
 
