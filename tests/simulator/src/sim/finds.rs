@@ -128,7 +128,7 @@ impl Simulation {
                 true => BucketChange::DropIndex(index.name),
                 false if self.chance(0.2) => BucketChange::DefineIndexLackingDefaults(index),
                 false if self.chance(0.1) => BucketChange::ConfirmDefaults(index),
-                false => BucketChange::declaring(index),
+                false => BucketChange::DefineIndex(index),
             };
             let name = BUCKET.to_owned();
             self.command(node, &Request::ChangeBucket { name, change }, |_| {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::control::member;
 use super::features::Feature;
+use super::formings::LOWER_FORMAT;
 use super::network::SimPeer;
 use super::operators::Command;
 use super::queue::{Instant, MS};
@@ -72,6 +73,7 @@ impl Simulation {
             stored: on_disk.state_file.clone(),
             is_restored,
             last_stamp: on_disk.past.stamp,
+            oldest_format: LOWER_FORMAT,
             seed: self.random.u64(..),
         };
         let control = Control::new(now, setup).expect("the state of a simulated cluster is small");

@@ -107,9 +107,6 @@ impl Current {
         let is_excerpt = self.wish.is_read() && self.part != Part::Whole;
         match end.reply.as_ref().map(|reply| &reply.response) {
             Some(Response::Read(read)) => is_excerpt && read.context.is_empty(),
-            Some(Response::Failed(failure)) => {
-                is_excerpt && failure.code == Some(FailureCode::UPGRADE_NOT_FINISHED)
-            }
             _ => false,
         }
     }
