@@ -455,6 +455,8 @@ pub enum Mutant {
     MissingRowTakenForExpired,
     /// The coordinator of a reset leaves it to the other owners to cancel a duplicate increment.
     ResetLeavesDuplicateToOthers,
+    /// An owner that lacks truncated events counts for the majority that a further cut must spare.
+    CopyingOwnerCountsAsIntact,
 }
 
 impl Mutant {

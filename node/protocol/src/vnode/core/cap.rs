@@ -132,10 +132,8 @@ impl LogCutter<'_> {
         self.cuts.unsettled.retain(|_, dot| logged.contains(*dot));
         if !self.cuts.has_too_many_gaps() {
             let logged = logged.difference(&self.cuts.kept);
-            let due =
-                self.state
-                    .owners
-                    .durable_without_laggards(now, &logged, is_silent, may_be_awaited);
+            let (owners, log) = (&self.state.owners, (&logged, self.state.log.unlogged()));
+            let due = owners.durable_without_laggards(now, log, is_silent, may_be_awaited);
             self.cuts.due = due.unwrap_or_default();
         }
     }

@@ -422,7 +422,7 @@ impl Owners {
     pub(crate) fn durable_without_laggards(
         &self,
         now: Time,
-        logged: &DotSet,
+        (logged, trimmed): (&DotSet, &Clock),
         is_silent: impl Fn(NodeId) -> bool,
         may_be_awaited: impl Fn(NodeId) -> bool,
     ) -> Option<DotSet> {
@@ -431,10 +431,15 @@ impl Owners {
                 && (is_silent(*node) || self.history.overdue_in(now, &view.clock) > 0)
         };
         let (mut left, mut awaited): (Vec<_>, Vec<_>) = self.peers().partition(is_left_behind);
-        let [near_left, near_awaited] = [&left, &awaited]
-            .map(|peers| peers.iter().filter(|(_, view)| !view.is_distant).count());
+        // An owner that an earlier cut has left behind may lack only a few of the remaining events.
+        let is_intact = |view: &PeerView| {
+            mutant!(CopyingOwnerCountsAsIntact => return true);
+            view.clock.covers(trimmed)
+        };
+        let near = self.peers.values().filter(|view| !view.is_distant);
+        let intact = (awaited.iter()).filter(|(_, view)| !view.is_distant && is_intact(view));
         // In a tie, this vnode completes the majority.
-        if near_left > near_awaited {
+        if near.count() > 2 * intact.count() {
             // This node is probably the slow one. After a cut, the healthy owners would all have to
             // copy the vnode from here, and would serve no strong key or watch meanwhile.
             let lacks_few = |node, view: &PeerView| {

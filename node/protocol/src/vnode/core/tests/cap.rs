@@ -75,6 +75,25 @@ fn an_owner_that_lacks_a_removal_is_not_trusted_during_a_full_sync() {
 }
 
 #[test]
+fn a_full_owner_is_not_left_behind_while_another_lacks_events_of_an_earlier_cut() {
+    assert_catches(Mutant::CopyingOwnerCountsAsIntact, || {
+        let mut owners = NODES.map(Owner::new);
+        exchange_clocks(&mut owners);
+        owners[0].write(1, &Context::default(), put("cut")).unwrap();
+        replicate_and_cut(&mut owners);
+        // Now the second owner misses a write, and the third has all that is still logged.
+        let [first, _, third] = &mut owners;
+        first.write(2, &Context::default(), put("logged")).unwrap();
+        third.pull(first);
+        exchange_clocks(&mut owners);
+        let (first, is_second) = (&mut owners[0], |node| node == NODES[1]);
+        let mut cutter = first.vnode.log_cutter();
+        cutter.begin_cut(Time::default(), is_second, is_second);
+        first.vnode.bytes_to_cut() == 0
+    });
+}
+
+#[test]
 fn one_entry_of_an_unsettled_row_stays() {
     let mut owners = NODES.map(Owner::new);
     let mut context = Context::default();
