@@ -457,6 +457,8 @@ pub enum Mutant {
     ResetLeavesDuplicateToOthers,
     /// An owner that lacks truncated events counts for the majority that a further cut must spare.
     CopyingOwnerCountsAsIntact,
+    /// A node that takes over a write knocks at the first owner only after its clock query.
+    KnockFollowsClockQuery,
 }
 
 impl Mutant {

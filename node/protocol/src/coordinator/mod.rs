@@ -557,6 +557,13 @@ impl Coordinator {
         self.peers.is_reachable(peer)
     }
 
+    /// Returns the first owner for an operation, unless that is this node.
+    pub(crate) fn other_first_owner(&self, operation: &ClientOperation) -> Option<NodeId> {
+        let owners = self.owners_for(self.ring.as_ref()?, operation)?;
+        let first = owners.read().iter().next();
+        first.filter(|&owner| owner != self.node)
+    }
+
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()
     }

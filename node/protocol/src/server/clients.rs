@@ -260,6 +260,7 @@ impl<C: Client, P> Server<C, P> {
     pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
         self.expired += u64::from(operation.deadline() <= now.time);
         self.refresh_verdicts(now);
+        self.knock_for_retry(&operation);
         let pending = self.operations.get(&ticket);
         let insists = pending.is_some_and(|pending| pending.waiter.markers.insists);
         self.coordinator

@@ -6,6 +6,8 @@
 
 use super::clients::WaitingClient;
 use super::{Client, Effect, Handled, RequestKind, Server};
+use crate::coordinator::ClientOperation;
+use crate::mutants::mutant;
 use crate::node::batch::Input;
 use common::time::Time;
 use ring::NodeId;
@@ -23,6 +25,19 @@ impl<C: Client, P> Server<C, P> {
     pub(super) fn begin_knock(&mut self, peer: NodeId, waiter: WaitingClient<C>) -> Handled {
         self.knock(peer).push(waiter);
         Handled::Task
+    }
+
+    /// Knocks at the first owner if a write that needs the turn has probably left that owner. The
+    /// knock then runs while the write's clock query waits for the same owner, and not afterwards.
+    pub(super) fn knock_for_retry(&mut self, operation: &ClientOperation) {
+        mutant!(KnockFollowsClockQuery => return);
+        if let ClientOperation::Write(write) = operation
+            && write.command.age_ms > 0
+            && write.command.needs_turn()
+            && let Some(first) = self.coordinator.other_first_owner(operation)
+        {
+            self.knock(first);
+        }
     }
 
     /// Knocks at a peer, unless a knock is under way. Returns the clients that wait for the result.

@@ -12,6 +12,7 @@ use super::{
 use crate::base::certainty::Certainty;
 use crate::base::messages::{Fitness, OwnFitness, PeerReply, PeerRequest, Refusal};
 use crate::coordinator::CoordinatorConfig;
+use crate::mutants::{Mutant, assert_catches};
 use crate::node::batch::{Input, Output};
 use crate::node::shards::Shard;
 use crate::service::access::Requester;
@@ -291,4 +292,24 @@ fn clients_that_ask_at_once_share_one_knock() {
         assert!(matches!(effect, Effect::Respond { response, .. } if response == answer));
     }
     assert!(matches!(case.ask(&knock)[..], [Effect::Knock(PEER)]));
+}
+
+#[test]
+fn a_retry_that_needs_the_turn_knocks_at_the_first_owner_beside_its_clock_query() {
+    // Returns how many of these writes knock. This node is the first owner of some of their keys.
+    let knocks = |age_ms, return_value| {
+        let knocking = (0..30).filter(|&key| {
+            let mut request = write("values", api::tests::put());
+            request.partition = vec![key].into();
+            request.age_ms = age_ms;
+            request.return_value = return_value;
+            let effects = Case::new(&cluster(3), Arc::default()).ask(&Request::Write(request));
+            (effects.iter()).any(|effect| matches!(effect, Effect::Knock(node) if *node != HERE))
+        });
+        knocking.count()
+    };
+    assert_catches(Mutant::KnockFollowsClockQuery, || {
+        (1..30).contains(&knocks(80, true))
+    });
+    assert_eq!((knocks(0, true), knocks(80, false)), (0, 0));
 }
