@@ -3,6 +3,7 @@
 use super::{Coordinator, PeerHealth};
 use common::time::Time;
 use ring::NodeId;
+use wire::KnockResult;
 
 impl Coordinator {
     /// Records whether this node's calls reach a peer. The calls in flight still end with a reply
@@ -24,6 +25,11 @@ impl Coordinator {
             self.interrupt_polls();
         }
         self.peers.set_health(peer, health);
+    }
+
+    /// Handles the result of a knock at a peer.
+    pub(crate) fn handle_knock(&mut self, peer: NodeId, result: KnockResult) {
+        self.peers.handle_knock(peer, result);
     }
 
     /// Makes all clients resend their polls, because earlier checks may be out of date: access

@@ -4,8 +4,8 @@
 //! A peer whose calls fail here is avoided at once, whatever the other members report. A peer that
 //! is considered down is avoided too, although its connection may look alive for up to five
 //! seconds. A peer that is suspected, or that went down too often recently, is asked last. So is a
-//! peer that leaves this node's reads unanswered, or that lags. The faster of the other peers come
-//! first. Peers in other regions come after all local peers.
+//! peer that leaves this node's reads unanswered, that has refused a knock, or that lags. The
+//! faster of the other peers come first. Peers in other regions come after all local peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ use crate::mutants::{Mutant, is_active};
 use common::quorum::{LiveOwners, MOST_STAND_INS, Quorum};
 use ring::latency::PeerRank;
 use ring::{NodeId, PreferenceList, Ring, VnodeId};
+use wire::KnockResult;
 
 /// The health of a peer as the members report it, ordered from best to worst.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +33,8 @@ pub enum PeerHealth {
 #[derive(Debug, Default)]
 pub(crate) struct Reachability {
     connected: BTreeSet<NodeId>,
+    /// The connected peers whose port has refused the last knock.
+    refusing: BTreeSet<NodeId>,
     /// The peers whose health is not good.
     health: BTreeMap<NodeId, PeerHealth>,
     /// For each peer, the vnodes that lag far behind the local replicas.
@@ -45,10 +48,22 @@ pub(crate) struct Reachability {
 impl Reachability {
     /// Records whether this node's calls reach a peer.
     pub(crate) fn set_connected(&mut self, peer: NodeId, connected: bool) {
+        self.refusing.remove(&peer);
         if connected {
             self.connected.insert(peer);
         } else {
             self.connected.remove(&peer);
+        }
+    }
+
+    /// Records the result of a knock. The connection to a killed process looks alive for seconds.
+    pub(crate) fn handle_knock(&mut self, peer: NodeId, result: KnockResult) {
+        match result {
+            KnockResult::Refused if self.connected.contains(&peer) => {
+                self.refusing.insert(peer);
+            }
+            KnockResult::Answered => _ = self.refusing.remove(&peer),
+            KnockResult::Refused | KnockResult::Unanswered => {}
         }
     }
 
@@ -92,7 +107,7 @@ impl Reachability {
         reachable.sort_by_cached_key(|&node| {
             let (is_distant, rank) = rank(node);
             let health = self.health_of(node);
-            let is_slow = rank.is_stalled();
+            let is_slow = rank.is_stalled() || self.refusing.contains(&node);
             // Ties go to the next node id after this node's. A node's reads then share packets,
             // while the cluster's reads are still spread evenly.
             let distance = node.0.wrapping_sub(here.0);
@@ -162,7 +177,7 @@ impl Reachability {
 mod tests {
     use std::time::Duration;
 
-    use super::{BTreeSet, NodeId, PeerHealth, Reachability, VnodeId};
+    use super::{BTreeSet, KnockResult, NodeId, PeerHealth, Reachability, VnodeId};
     use ring::latency::LatencyTracker;
     use ring::{PartitionId, ReplicaCount};
 
@@ -216,6 +231,18 @@ mod tests {
         let rank = |node| (false, pace.rank(Duration::ZERO, node));
         let asked = |here| peers.sort_owners(here, vnode(0), owners.into_iter(), rank)[1];
         assert_eq!(owners.map(asked), [2, 5, 7].map(NodeId));
+    }
+
+    #[test]
+    fn an_owner_that_has_refused_a_knock_is_asked_last_until_it_returns() {
+        let mut peers = Reachability::default();
+        for peer in [1, 3, 4].map(NodeId) {
+            peers.set_connected(peer, true);
+        }
+        peers.handle_knock(NodeId(1), KnockResult::Refused);
+        assert_eq!(order(&peers), [5, 3, 4, 1]);
+        peers.set_connected(NodeId(1), true);
+        assert_eq!(order(&peers), [5, 1, 3, 4]);
     }
 
     #[test]

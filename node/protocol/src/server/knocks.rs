@@ -19,6 +19,7 @@ impl<C: Client, P> Server<C, P> {
         for waiter in self.knocks.remove(&peer).unwrap_or_default() {
             self.respond(now, waiter, RequestKind::Cluster, Response::Knocked(result));
         }
+        self.coordinator.handle_knock(peer, result);
         self.queue(Input::Knocked(peer, result));
     }
 
