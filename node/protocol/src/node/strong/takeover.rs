@@ -303,7 +303,7 @@ impl Owner<'_, '_> {
                 let is_outvoted =
                     matches!(reply, Some(PeerReply::Strong(StrongReply::Outvoted(_))));
                 if is_outvoted {
-                    self.back_off();
+                    self.back_off(call.0);
                 }
                 self.count(&mut candidacy.round, call, reply);
                 if !is_outvoted {
@@ -317,14 +317,24 @@ impl Owner<'_, '_> {
         }
     }
 
-    /// Delays the next claim after a lost one. Owners that claim in lockstep would keep outvoting
-    /// each other, so the delay is random, and grows until it exceeds their round trips.
-    fn back_off(&mut self) {
+    /// Delays the next claim after `rival` has refused one. Owners that claim in lockstep would
+    /// keep outvoting each other, so the delay is random, and grows until it exceeds their round
+    /// trips.
+    fn back_off(&mut self, rival: NodeId) {
         mutant!(ClaimsInStep => return);
         let first = self.state.view.patience / 2;
         let longest = first * (1 << self.state.lost_claims.min(MOST_DOUBLINGS));
         self.state.lost_claims = self.state.lost_claims.saturating_add(1);
-        self.state.claims_again_at = self.now().after(self.vnodes.random_part_of(longest));
+        // Chance alone can keep two rivals in lockstep for many rounds. So the one with the lower
+        // id draws from the first third of the time, and the other from the last third.
+        let third = longest / 3;
+        let earliest = if self.state.view.here < rival {
+            Duration::ZERO
+        } else {
+            2 * third
+        };
+        let delay = earliest + self.vnodes.random_part_of(third);
+        self.state.claims_again_at = self.now().after(delay);
     }
 
     /// Returns the survey reply if `from` would vote for this node's claim. If `from` is busy with
