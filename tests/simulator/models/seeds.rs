@@ -32,6 +32,14 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // Wiped disks lost a deleted increment, after an owner had cancelled its late attempt.
+    (World::Duplicates, 29_666),
+    // The last two owners claimed seven terms in lockstep.
+    (World::Proposers, 281_047_095_115_916),
+    // A write waited three times for a killed owner.
+    (World::Proposers, 101_458_897_546_798),
+    // Two cuts of a log left a majority of full owners behind.
+    (World::FullDisks, 101_458_897_554_677),
     // A session read a version at an owner in a full sync, and then missed it at another owner.
     (World::Duplicates, 190_762_579_409_760),
     // A node with a slow disk truncated a few events, and both healthy owners had to copy from it.

@@ -19,7 +19,7 @@ const SMALL: SeedRunner = SeedRunner {
 
 #[test]
 fn fixed_seeds_violate_no_invariant_and_take_the_rare_paths() {
-    let mut coverage = SMALL.run_all((0..SMALL_SEEDS).chain([LOSES_A_DELETED_ATTEMPT]));
+    let mut coverage = SMALL.run_all(0..SMALL_SEEDS);
     coverage.join(&LARGE.run_all((0..LARGE_SEEDS).chain(SEEDS_OF_RARE_PATHS)));
     assert_eq!(coverage.unreached(SOMETIMES), [""; 0]);
 }
@@ -76,8 +76,6 @@ fn a_seed_always_gives_the_same_trace() {
 /// How many seeds always run, from 0.
 const SMALL_SEEDS: u64 = 5_000;
 const LARGE_SEEDS: u64 = 100;
-/// Wiped disks lose a deleted increment, after an owner has cancelled its late attempt.
-const LOSES_A_DELETED_ATTEMPT: u64 = 29_666;
 /// Large seeds that lose a session, and have a key too large for a watcher. If a path is no longer
 /// taken, `make sim WORLD=large` prints seeds that take it. One in six plans with n = 1, `Sessions`
 /// and `MachineCrashes` loses a session.

@@ -207,6 +207,11 @@ pub(crate) fn is_settled(
             return Err(format!("node {node} still stores {context:?} in {key}"));
         }
         let of = RowKey::decode(&key).map_err(|error| error.to_string())?;
+        if of.leaf() == Leaf::Cleared && vnode.clears().iter().all(|(clear, _)| *clear != of) {
+            return Err(format!(
+                "node {node} still stores {of}, which hides nothing"
+            ));
+        }
         let is_own = Some(vnode.actor()) == of.actor();
         // Cutting a log may drop the event whose trimming would have removed the share.
         if is_own && of.leaf() == Leaf::Share && !ledger.has_cuts {

@@ -196,6 +196,7 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
         Feature::LastingFaults,
         Feature::SharedFaults,
         Feature::Deaths,
+        Feature::LongLinks,
     ];
     let has_probes = probing.into_iter().any(|feature| plan.has(feature));
     let copies = plan.buckets.iter().filter(|_| plan.has(Feature::Restores));
@@ -203,8 +204,8 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
     let mut expiring = BucketProperties::new(Kind::Map, plan.n);
     expiring.defaults.key_expiry = Some(KeyExpiry::Fixed);
     let expiring = (expiring_clients::BUCKET.to_owned(), expiring);
-    let turns = TurnBucket::all(plan).into_iter().enumerate();
-    let turns = turns.map(|(index, bucket)| (TurnBucket::name(index), bucket.properties(plan)));
+    let turns = TurnBucket::all(plan).into_iter();
+    let turns = turns.map(|bucket| (bucket.name(), bucket.properties(plan)));
     of_ledger
         .chain(turns)
         .chain(plan.has(Feature::KeyExpiry).then_some(expiring))

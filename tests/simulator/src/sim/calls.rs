@@ -236,7 +236,12 @@ impl Simulation {
         let index = self.index_of(node);
         let is_aimed_at =
             call.settings.access == Access::Write || matches!(caller, Caller::Lease(_));
-        if is_aimed_at && call.machine.attempts() <= 2 {
+        let is_early = match call.machine.attempts() {
+            0 | 1 => true,
+            2 => self.chance(self.plan.tuning.aimed_retries),
+            _ => false,
+        };
+        if is_aimed_at && is_early {
             self.aim_at_attempt(index, self.next);
         }
         let timeout = stamp(&mut call.request, timing, now);
@@ -484,7 +489,8 @@ impl Simulation {
         if is_spread {
             self.random.shuffle(&mut owners);
             // A node that is cut off then collects one abandoned attempt after the other.
-            let struck = self.struck_node().filter(|_| self.chance(0.4));
+            let share = self.plan.tuning.calls_to_struck_node;
+            let struck = self.struck_node().filter(|_| self.chance(share));
             owners.sort_by_key(|&owner| Some(owner) != struck);
         }
         if owners.is_empty() {

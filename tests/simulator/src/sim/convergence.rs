@@ -70,6 +70,9 @@ impl Simulation {
         // A fold takes several surveys, with a pause of four timeouts of the plan between them.
         timeout += 6 * 4 * self.plan.call_timeout;
         let mut to_lose = has(Feature::Scrubs);
+        // The waiting would be most of the work of a small world, so only some of those wait long.
+        let is_patient = !self.plan.is_small() || self.chance(0.1);
+        let lasting = if is_patient { UNCHANGED_SECONDS } else { 1 };
         let mut lost = None;
         let mut is_damaged = self.is_any_row_damaged();
         while self.queue.now() < healed_at + timeout {
@@ -86,8 +89,11 @@ impl Simulation {
             // converged.
             let is_unchanged = state == before && !self.is_any_node_paused();
             unchanged = if is_unchanged { unchanged + 1 } else { 0 };
+            if !self.plan.tuning.awaits_rest && self.are_replicas_equal() {
+                return Ok(());
+            }
             match self.is_at_rest() {
-                Ok(()) if unchanged >= UNCHANGED_SECONDS && to_lose => {
+                Ok(()) if unchanged >= lasting && to_lose => {
                     to_lose = false;
                     lost = self.lose_row();
                     if lost.is_some() {
@@ -95,9 +101,12 @@ impl Simulation {
                         timeout = timeout.max(self.queue.now() - healed_at + TIMEOUT);
                     }
                 }
-                Ok(()) if unchanged >= UNCHANGED_SECONDS => {
+                Ok(()) if unchanged >= lasting => {
                     self.check_scrubs(lost.as_ref());
-                    self.observe_readiness();
+                    // A node that has just started says so for some seconds.
+                    if is_patient {
+                        self.observe_readiness();
+                    }
                     self.ledger.check(&Observation::Converged(&self.resting()));
                     return Ok(());
                 }
@@ -139,6 +148,13 @@ impl Simulation {
         self.nodes
             .iter()
             .any(|node| node.paused_until.max(node.stalled_until) > now)
+    }
+
+    fn are_replicas_equal(&self) -> bool {
+        let resting = self.resting();
+        resting.len() == self.nodes.len()
+            && !self.is_any_node_paused()
+            && is_converged(&resting, &self.ledger).is_ok()
     }
 
     fn is_at_rest(&self) -> Result<(), String> {

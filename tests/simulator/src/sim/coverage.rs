@@ -144,6 +144,7 @@ pub const SOMETIMES: &[&str] = &[
     "a collection was removed by a clear",
     "a counter was reset",
     "a strong key that expires was read",
+    "a strong key was written over long links",
     "a turn was checked",
     "a turn was retried",
     "a default was changed",

@@ -86,6 +86,7 @@ impl Simulation {
             7..9 => ExpiringAction::Expire(Expiry::AtLeast(2 * ttl_ms)),
             9 => ExpiringAction::Expire(Expiry::After(ttl_ms / 4)),
             10 => ExpiringAction::Delete,
+            11..14 if self.plan.is_small() => ExpiringAction::Delete,
             _ => ExpiringAction::Read,
         };
         self.ledger.expiring.push(ExpiringOperation {
@@ -191,7 +192,7 @@ impl Simulation {
         let longest = if self.expiring[client].is_some() {
             50 * MS
         } else {
-            self.plan.scaled(600 * MS)
+            self.plan.tuning.longest_pause.min(600 * MS)
         };
         let pause = self.up_to(longest);
         self.wake_after(Caller::Expiring(client), pause);

@@ -161,6 +161,8 @@ features! {
     SickNode 25 "a request succeeded beside a sick node",
     /// In the end, one node dies, and each kind of request must be answered within its bound.
     Deaths 50 "requests were timed beside a dead node",
+    /// In the end, links stay long, and strong keys must answer at every owner.
+    LongLinks 30 "a strong key was written over long links",
     /// Several owners of a key, or a whole region, get the same long fault at once.
     SharedFaults 30 "several owners had one fault",
     /// The cluster begins in the previous format, and an operator finishes the upgrade.

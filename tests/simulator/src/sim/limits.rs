@@ -29,6 +29,8 @@ impl Simulation {
     pub(crate) fn config(&self) -> VnodeManagerConfig {
         let mut config = VnodeManagerConfig {
             call_timeout: 2 * Duration::from_micros(self.plan.call_timeout),
+            compare_every: Duration::from_micros(self.plan.tuning.round),
+            sync_every: Duration::from_micros(self.plan.tuning.round),
             scrub_pause: Duration::ZERO,
             far_behind: 4,
             initial_conditions: Conditions::default(),
@@ -59,6 +61,10 @@ impl Simulation {
         limits.rows_of_large_bucket = 8;
         if !has(Feature::Scrubs) {
             config.scrub_rows = 0;
+        }
+        // The pass reads a small store many times a second, and small worlds damage no bytes.
+        if self.plan.is_small() && !has(Feature::StoreFaults) {
+            config.verify_rows = 0;
         }
         if has(Feature::NoHints) {
             config.hints.events = 0;
@@ -102,6 +108,8 @@ impl Simulation {
         ] {
             *limit = self.tiny(name, least).map_or(*limit, |tiny| tiny as u64);
         }
+        let events_per_pull = self.plan.tuning.events_per_pull;
+        limits.events_per_pull = events_per_pull.unwrap_or(limits.events_per_pull);
         if let Some(siblings) = self.tiny("sibling bytes", 0) {
             // The values of a run are so short that a sibling takes about this much.
             limits.sibling_bytes = siblings * 100;

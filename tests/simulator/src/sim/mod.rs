@@ -18,7 +18,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `worlds`, `features`, `plan`, `limits` | what a seed decides before the first event |
+//! | `worlds`, `features`, `plan`, `tuning`, `limits` | what a seed decides before the first event |
 //! | `queue`, `simulation` | virtual time, and the event loop |
 //! | `node`, `disk` | a node: clocks, process, disk |
 //! | `vnode_managers`, `committer` | a replica for each shard, and its way from inputs to outputs |
@@ -27,6 +27,7 @@
 //! | `network`, `wire` | messages, with loss, delay and cuts; the same over real connections |
 //! | `calls`, `requests` | the client's retries and hedges; each attempt's way through the API |
 //! | `pings`, `deaths` | how clients notice a dead node, and how long requests take beside one |
+//! | `long_links` | strong keys at every owner while messages take long |
 //! | `clients`, `generator`, `api` | clients: their operations, retries and contexts |
 //! | `sessions`, `monotonic` | what sessions have seen, and the results of monotonic reads |
 //! | `strong_clients`, `leases`, `voters` | strong keys and leases, and their faults |
@@ -74,6 +75,7 @@ mod generator;
 mod leases;
 pub(crate) mod ledger;
 mod limits;
+mod long_links;
 mod many_keys;
 pub(crate) mod monotonic;
 mod nemesis;
@@ -108,6 +110,7 @@ mod summaries;
 mod trace;
 mod triggers;
 mod trims;
+mod tuning;
 mod turns;
 pub(crate) mod vnode_managers;
 mod voters;

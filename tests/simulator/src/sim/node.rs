@@ -47,6 +47,8 @@ pub(crate) struct SimNode {
     pub(crate) paused_until: Instant,
     /// The disk writes nothing until this time.
     pub(crate) stalled_until: Instant,
+    /// The additional transit time of the messages between its replicas and those of others.
+    pub(crate) length_of_links: Instant,
     /// The free space of its disk.
     pub(crate) free_bytes: u64,
     /// When the disk has space again; 0 if it was never full.
@@ -139,6 +141,7 @@ impl SimNode {
             batch_wall_ahead: 0,
             paused_until: 0,
             stalled_until: 0,
+            length_of_links: 0,
             free_bytes: AMPLE,
             full_until: 0,
             is_held_down: false,

@@ -6,6 +6,7 @@ use std::ops::{Range, RangeInclusive};
 
 use super::features::{Feature, Features, random_for};
 use super::queue::{Instant, MS, SECOND};
+use super::tuning::Tuning;
 use super::wire::LinkFaults;
 use super::worlds::World;
 use ring::{QBits, ReplicaCount};
@@ -19,6 +20,7 @@ pub struct Plan {
     /// The family of worlds that the plan is drawn from.
     pub world: World,
     pub(crate) workloads: Workloads,
+    pub(crate) tuning: Tuning,
     pub(crate) bits: QBits,
     /// The features of the run.
     pub features: Features,
@@ -71,7 +73,7 @@ pub(crate) struct Workloads {
 }
 
 impl Workloads {
-    const ALL: Self = Self::of(true, true, true);
+    pub(super) const ALL: Self = Self::of(true, true, true);
     pub(super) const CLIENTS: Self = Self::of(true, false, false);
     pub(super) const TURNS: Self = Self::of(false, true, false);
     pub(super) const RIVALS: Self = Self::of(false, false, true);
@@ -128,6 +130,7 @@ impl Plan {
             seed,
             world: World::Large,
             workloads: Workloads::ALL,
+            tuning: Tuning::BROAD,
             // Some nodes then have several vnodes, and others only one.
             bits: QBits::new(1).expect("a ring may have two partitions"),
             features,
@@ -242,7 +245,9 @@ impl Plan {
 
     /// Returns the recurring faults and commands, each with the mean time between two occurrences.
     pub(crate) fn recurring(&self) -> impl Iterator<Item = (Feature, Instant)> {
+        let is_only_aimed = |fault| !self.tuning.has_random_faults && OUTAGES.contains(fault);
         let drawn = RECURRING.iter().filter(|(feature, _)| self.has(*feature));
+        let drawn = drawn.filter(move |(feature, _)| !is_only_aimed(feature));
         drawn.map(|(feature, tenths)| {
             let mut random = random_for(self.seed, &format!("rate of {feature:?}"));
             let mean = random.u64(tenths.clone()) * SECOND / 10;
@@ -375,6 +380,15 @@ const RECURRING: &[(Feature, RangeInclusive<u64>)] = &[
     (Feature::SharedFaults, 80..=250),
     (Feature::Upgrade, 30..=100),
     (Feature::Finds, 10..=40),
+];
+
+/// The recurring faults that take nodes out of reach.
+const OUTAGES: [Feature; 5] = [
+    Feature::Cuts,
+    Feature::Isolation,
+    Feature::ProcessCrashes,
+    Feature::MachineCrashes,
+    Feature::Pauses,
 ];
 
 /// The kinds of which one key is enough, because maps contain the same rows.

@@ -5,7 +5,7 @@ use super::buckets::{creation, vnode_of};
 use super::features::Feature;
 use super::leases::{self, lease_request};
 use super::operators::Command;
-use super::queue::{Instant, SECOND};
+use super::queue::{Instant, MS, SECOND};
 use super::requests::{Caller, milliseconds};
 use super::simulation::Simulation;
 use crate::invariants::Violation;
@@ -64,7 +64,7 @@ impl Probe {
             key,
             tries_left: match wish {
                 _ if bucket == NEW_BUCKET && wish != Wish::Create => 1,
-                Wish::Read | Wish::Write | Wish::Strong | Wish::Lease | Wish::Create => 3,
+                Wish::Read | Wish::Write | Wish::Strong | Wish::Lease | Wish::Create => TRIES,
             },
             has_succeeded: false,
             last_failure: String::new(),
@@ -188,6 +188,33 @@ impl Simulation {
         Ok(std::mem::take(&mut self.probes))
     }
 
+    /// Repeats all probes until each has succeeded once, or has had the time of all its tries. So
+    /// no probe gets the cluster to itself.
+    pub(super) fn run_probes_under_load(
+        &mut self,
+        mut probes: Vec<Probe>,
+    ) -> Result<Vec<Probe>, Violation> {
+        let until = self.queue.now() + u64::from(TRIES) * self.probe_timeout();
+        let is_sent =
+            |this: &Self, index| this.waiting.values().any(|it| *it == Caller::Probe(index));
+        self.probes.clone_from(&probes);
+        while self.queue.now() < until && !probes.iter().all(|probe| probe.has_succeeded) {
+            for (index, probe) in probes.iter_mut().enumerate() {
+                if !is_sent(self, index) {
+                    if !probe.has_succeeded {
+                        probe.clone_from(&self.probes[index]);
+                    }
+                    self.probes[index].tries_left = TRIES;
+                    self.send_probe(index);
+                }
+            }
+            self.run_until(self.queue.now() + 20 * MS)?;
+        }
+        let have_ended = |this: &Self| !(0..probes.len()).any(|index| is_sent(this, index));
+        self.run_until_done(2 * self.probe_timeout(), have_ended)?;
+        Ok(probes)
+    }
+
     /// A strong key may need several round trips to change its leader.
     fn probe_timeout(&self) -> Instant {
         (2 * SECOND).max(16 * self.plan.delay)
@@ -257,3 +284,4 @@ pub(super) fn write(
 }
 
 pub(super) const KIND: Kind = Kind::Register;
+const TRIES: u32 = 3;

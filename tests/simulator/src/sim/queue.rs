@@ -15,7 +15,8 @@ pub(crate) const SECOND: Instant = 1_000 * MS;
 pub(crate) struct Queue<E> {
     now: Instant,
     next: u64,
-    events: BTreeMap<(Instant, u64), E>,
+    /// Boxed, because the tree moves its entries whenever one comes or goes.
+    events: BTreeMap<(Instant, u64), Box<E>>,
 }
 
 impl<E> Queue<E> {
@@ -33,7 +34,8 @@ impl<E> Queue<E> {
 
     /// Schedules an event at a time, or now if that has passed.
     pub(crate) fn at(&mut self, at: Instant, event: E) {
-        self.events.insert((at.max(self.now), self.next), event);
+        let place = (at.max(self.now), self.next);
+        self.events.insert(place, Box::new(event));
         self.next += 1;
     }
 
@@ -53,7 +55,7 @@ impl<E> Queue<E> {
         match self.events.first_key_value() {
             Some((&(at, _), _)) if at < limit => {
                 self.now = at;
-                self.events.pop_first().map(|(_, event)| event)
+                self.events.pop_first().map(|(_, event)| *event)
             }
             _ => {
                 self.now = self.now.max(limit);

@@ -13,7 +13,7 @@ use super::queue::{Instant, MS, SECOND};
 use super::regions::region_of;
 use super::requests::{Caller, milliseconds};
 use super::simulation::Simulation;
-use super::turns::{TurnBucket, kinds};
+use super::turns::TurnBucket;
 use crate::concurrent::{Call, History, NEVER, Shape, View};
 use crate::invariants::{Observation, Violation};
 use wire::{
@@ -130,7 +130,9 @@ impl Simulation {
         let mut has_majority = self.chance(0.7) || self.rivals.keys[key].is_careful;
         let (shared, random) = (&mut self.rivals.keys[key], &mut self.random);
         let call = shared.history.calls.len();
-        let request = if random.u32(..3) == 0 && !is_late {
+        // The context of a read before any write covers no event at all.
+        let is_first = key == 0 && shared.contexts.is_empty() && self.plan.seed.is_multiple_of(2);
+        let request = if (random.u32(..3) == 0 || is_first) && !is_late {
             shared.read((!has_majority).then_some(1))
         } else {
             let edits = shared.shape.draw(random);
@@ -193,14 +195,12 @@ impl Simulation {
 
     fn add_shared_key(&mut self) {
         // The bucket of values keeps only the latest one, so siblings are tested as fields.
-        let buckets = TurnBucket::all(&self.plan).into_iter().enumerate();
-        let buckets: Vec<_> = buckets
-            .filter(|(_, bucket)| bucket.kind != Kind::Value)
-            .collect();
-        let (index, bucket) = buckets[self.random.usize(..=buckets.len()).saturating_sub(1)];
-        let field_kinds = kinds(!self.plan.has_wrong_clocks(), bucket.expires);
+        let buckets = TurnBucket::all(&self.plan).into_iter();
+        let buckets = Vec::from_iter(buckets.filter(|bucket| bucket.kind != Kind::Value));
+        let bucket = buckets[self.random.usize(..=buckets.len()).saturating_sub(1)];
+        let field_kinds = bucket.kinds_of_fields();
         self.rivals.keys.push(SharedKey {
-            bucket: TurnBucket::name(index),
+            bucket: bucket.name(),
             key: Key::new(format!("r{}", self.rivals.keys.len()), ""),
             kind: bucket.kind,
             shape: Shape::of(bucket.kind, &field_kinds, &mut self.random),
@@ -272,7 +272,7 @@ impl Simulation {
             }
             _ => {}
         }
-        let pause = 50 * MS + self.up_to(self.plan.scaled(SECOND));
+        let pause = 50 * MS + self.up_to(self.plan.tuning.longest_pause);
         self.wake_after(Caller::Rival(rival), pause);
     }
 

@@ -15,7 +15,7 @@ use super::simulation::Simulation;
 use crate::invariants::Violation;
 use protocol::vnode::Vnode;
 use ring::VnodeId;
-use wire::{Mutation, Request, Response, StrongAction};
+use wire::{Mutation, Request, Response, StrongAction, WriteItem};
 
 impl Simulation {
     /// Gives one of the run's faults to the region of a node, or to some owners of a busy key.
@@ -73,9 +73,15 @@ impl Simulation {
     /// power. Finally each key is read and deleted.
     fn serve_at_full_owners(&mut self, vnode: VnodeId, owners: &[usize]) -> Result<(), Violation> {
         self.ledger.were_all_owners_full = true;
+        // After a power failure, full owners would have to catch up with such a backlog.
+        let loses_power = self.plan.has(Feature::MachineCrashes);
+        let has_backlog = self.plan.has(Feature::ShortLogs) && !loses_power && self.chance(0.3);
         for (round, &owner) in (0..).zip(owners) {
             for write in self.writes_of_round(vnode, round) {
                 self.ask(owner, &write, ATTEMPT)?;
+            }
+            if has_backlog && owners.last() == Some(&owner) {
+                self.write_backlog(vnode, owner)?;
             }
             self.nodes[owner].free_bytes = self.random.u64(RESERVE / 2..RESERVE);
             // Without a pause, the next write begins before its coordinator knows of this disk.
@@ -83,7 +89,10 @@ impl Simulation {
             self.run_until(self.queue.now() + pause)?;
         }
         self.run_until(self.queue.now() + 3 * SECOND)?;
-        if self.plan.has(Feature::MachineCrashes) {
+        if !loses_power && !has_backlog && self.random.bool() {
+            self.delete_beside_paused_owner(vnode, owners)?;
+        }
+        if loses_power {
             self.coverage.count("all owners lost power with full disks");
             for &owner in owners {
                 self.crash(owner, Crash::Machine);
@@ -100,16 +109,10 @@ impl Simulation {
         for round in 0..owners.len() as u64 {
             let read = self.monotonic_read(vnode, round);
             self.expect_success(owners, &read)?;
-            for mut delete in self.writes_of_round(vnode, round) {
-                if let Request::Write(write) = &mut delete {
-                    write.items[0].edits[0].mutation = Mutation::Delete;
-                } else if let Request::Strong(strong) = &mut delete
-                    && let StrongAction::Write { value, .. } = &mut strong.action
-                {
-                    *value = None;
-                    if !can_vote {
-                        continue;
-                    }
+            for write in self.writes_of_round(vnode, round) {
+                let delete = removal_of(write);
+                if matches!(delete, Request::Strong(_)) && !can_vote {
+                    continue;
                 }
                 let deleted = self.expect_success(owners, &delete);
                 if !matches!(delete, Request::Strong(_)) || !self.lacks_causes(vnode, owners) {
@@ -125,6 +128,46 @@ impl Simulation {
             }
         }
         Ok(())
+    }
+
+    /// Deletes a strong key that the first owner has missed, while the vote of that owner is needed.
+    fn delete_beside_paused_owner(
+        &mut self,
+        vnode: VnodeId,
+        owners: &[usize],
+    ) -> Result<(), Violation> {
+        if !self.has_bucket(leases::BUCKET) || self.plan.regions > 1 {
+            return Ok(());
+        }
+        let delete = removal_of(self.probe_in(vnode, leases::BUCKET, Wish::Strong, 1));
+        let until = self.queue.now() + 3 * SECOND;
+        self.pause_until(owners[owners.len() - 1], until);
+        // The second owner has the key. The first cannot propose, because it cannot catch up.
+        let answer = self.ask(owners[1], &delete, 2_500 * MS)?;
+        if !matches!(answer, Some(Response::Strong(_))) && !self.lacks_causes(vnode, owners) {
+            let what = format!("a majority of full owners answers {delete:?} with {answer:?}");
+            return Err(("progress", what));
+        }
+        self.run_until(until)
+    }
+
+    /// Gives an owner more events than its log keeps for any majority that lacks them, and a key
+    /// that the other owners will have to pull from that log.
+    fn write_backlog(&mut self, vnode: VnodeId, owner: usize) -> Result<(), Violation> {
+        let mut request = self.probe_in(vnode, probes::BUCKET, Wish::Write, 0);
+        if let Request::Write(write) = &mut request {
+            let item = |sort: u16| WriteItem {
+                sort: sort.to_be_bytes().to_vec().into(),
+                ..write.items[0].clone()
+            };
+            let others = Vec::from_iter((0..300).map(item));
+            write.items.extend(others);
+            write.w = Some(1);
+        }
+        self.ask(owner, &request, ATTEMPT)?;
+        self.nodes[owner].free_bytes = RESERVE / 2;
+        // Owners count as laggards after ten seconds.
+        self.run_until(self.queue.now() + 13 * SECOND)
     }
 
     /// Returns true if an owner has fetched a key from a backlog that was too long to search. That
@@ -205,6 +248,18 @@ impl Simulation {
             format!("all owners are sick, and {request:?} fails: {failures:?}"),
         ))
     }
+}
+
+/// Turns the write of a probe into the removal of its key.
+fn removal_of(mut request: Request) -> Request {
+    if let Request::Write(write) = &mut request {
+        write.items[0].edits[0].mutation = Mutation::Delete;
+    } else if let Request::Strong(strong) = &mut request
+        && let StrongAction::Write { value, .. } = &mut strong.action
+    {
+        *value = None;
+    }
+    request
 }
 
 const FAULTS: [Feature; 5] = [

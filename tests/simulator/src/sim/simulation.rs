@@ -361,6 +361,8 @@ impl Simulation {
             self.serve_beside_sick_node()?;
         } else if self.plan.has(Feature::SharedFaults) {
             self.serve_at_sick_owners()?;
+        } else if self.plan.has(Feature::LongLinks) && self.plan.has_votes() {
+            self.serve_over_long_links()?;
         } else if self.plan.has(Feature::Deaths) {
             self.serve_beside_dead_node()?;
         }

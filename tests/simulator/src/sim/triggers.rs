@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 use super::features::{Feature, random_for};
 use super::ledger::Crash;
 use super::plan::Plan;
-use super::queue::{Instant, MS, SECOND};
+use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation};
+use super::tuning::{Aim, one_of};
 use protocol::event::Event;
 use protocol::keys::StrongRow;
 use protocol::vnode_manager::{Input, Output};
@@ -31,19 +32,12 @@ pub(crate) enum Trigger {
     Claim,
 }
 
-/// When an attempt is struck, once it has reached its node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Queried,
-    Executed,
-}
-
 #[derive(Debug)]
 pub(crate) struct Triggers {
     /// The triggers of this run, each with the probability that a fault follows.
     enabled: Vec<(Trigger, f64)>,
     /// The attempts that are to be struck, by ticket.
-    marked: BTreeMap<u64, Stage>,
+    marked: BTreeMap<u64, Aim>,
     /// The attempts that are to be delayed on their way, by ticket.
     held_back: BTreeMap<u64, Instant>,
     /// The node that was struck last.
@@ -79,14 +73,15 @@ impl Triggers {
 impl Simulation {
     /// May aim a fault at an attempt of a write, which is about to be sent to a node.
     pub(super) fn aim_at_attempt(&mut self, node: usize, ticket: u64) {
-        if !self.has_faults() || !self.chance(if self.plan.is_small() { 0.8 } else { 0.03 }) {
+        if !self.has_faults() || !self.chance(self.plan.tuning.aimed_attempts) {
             return;
         }
-        match self.random.u32(..10) {
-            0 => self.aim_at(node),
-            1..4 => self.hold_back(node, ticket),
-            4 => _ = self.triggers.marked.insert(ticket, Stage::Queried),
-            _ => _ = self.triggers.marked.insert(ticket, Stage::Executed),
+        match one_of(&mut self.random, self.plan.tuning.aims) {
+            Aim::Sent => self.aim_at(node),
+            Aim::OnItsWay => self.hold_back(node, ticket),
+            stage @ (Aim::Queried | Aim::Executed) => {
+                self.triggers.marked.insert(ticket, stage);
+            }
         }
     }
 
@@ -94,20 +89,18 @@ impl Simulation {
     /// only the receiving node can delay the request.
     pub(super) fn aim_at_received_request(&mut self, ticket: u64) {
         if self.has_faults() && self.chance(0.6) {
-            self.triggers.marked.insert(ticket, Stage::Executed);
+            self.triggers.marked.insert(ticket, Aim::Executed);
         }
     }
 
     /// Delays an attempt on its way. Its node often misses the next writes of the others.
     fn hold_back(&mut self, node: usize, ticket: u64) {
-        let longest = if self.chance(0.7) { 400 * MS } else { LONGEST };
-        let delay = 50 * MS + self.up_to(longest);
+        let delay = self.time_of_aimed_fault();
         self.triggers.held_back.insert(ticket, delay);
-        if self.plan.has(Feature::Cuts) && self.random.bool() {
-            let duration = self.up_to(delay);
-            for other in (0..self.nodes.len()).filter(|&other| other != node) {
-                self.cut(other, node, duration);
-            }
+        if self.plan.has(Feature::Cuts) && self.chance(0.7) && self.may_strike() {
+            let duration = self.up_to(2 * delay).min(delay);
+            self.note_fault(node, duration);
+            self.deafen(node, duration, 0.7);
         }
     }
 
@@ -151,7 +144,7 @@ impl Simulation {
         } = input
             && command.heard.is_some()
         {
-            self.reach_stage(node, *ticket, Stage::Queried);
+            self.reach_stage(node, *ticket, Aim::Queried);
         }
     }
 
@@ -168,7 +161,7 @@ impl Simulation {
                 result: Ok(_),
             } = output
             {
-                self.reach_stage(node, *ticket, Stage::Executed);
+                self.reach_stage(node, *ticket, Aim::Executed);
             }
         }
         let id = self.nodes[node].id;
@@ -188,37 +181,38 @@ impl Simulation {
         }
     }
 
-    fn reach_stage(&mut self, node: usize, ticket: u64, stage: Stage) {
+    fn reach_stage(&mut self, node: usize, ticket: u64, stage: Aim) {
         if self.triggers.marked.get(&ticket) == Some(&stage) {
             self.triggers.marked.remove(&ticket);
-            self.aim_at(node);
+            // Only a node that stops between the two steps executes a write by an outdated query.
+            let stops = stage == Aim::Queried && self.plan.has(Feature::Pauses) && self.chance(0.8);
+            self.aim_with(if stops { &[Feature::Pauses] } else { &FAULTS }, node);
         }
     }
 
     /// Strikes a node with one of the run's faults.
     fn aim_at(&mut self, node: usize) {
-        let now = self.queue.now();
-        let faults = FAULTS.into_iter();
+        self.aim_with(&FAULTS, node);
+    }
+
+    fn aim_with(&mut self, faults: &[Feature], node: usize) {
+        let faults = faults.iter().copied();
         let faults = Vec::from_iter(faults.filter(|&fault| self.is_exposed_to(fault)));
-        // With two such faults at once, most requests find no majority and nothing happens.
-        let is_busy = now < self.triggers.busy_until && self.chance(0.9);
-        let Some(fault) = self.random.choice(faults).filter(|_| !is_busy) else {
+        let Some(fault) = self.random.choice(faults).filter(|_| self.may_strike()) else {
             return;
         };
-        let longest = if self.chance(0.7) { 400 * MS } else { LONGEST };
-        let duration = 50 * MS + self.up_to(longest);
-        self.triggers.busy_until = self.triggers.busy_until.max(now + duration);
-        self.triggers.struck = node;
+        let duration = self.time_of_aimed_fault();
+        self.note_fault(node, duration);
         let mut delay = 0;
         if !matches!(fault, Feature::Pauses | Feature::SlowDisks) {
             // The node gets time to write its batch, but no peer hears of that batch.
             delay = 3 * self.plan.slow_disk + MS;
-            let is_deaf = self.random.bool();
             for other in (0..self.nodes.len()).filter(|&other| other != node) {
                 self.cut(node, other, duration);
-                if is_deaf {
-                    self.cut(other, node, duration);
-                }
+            }
+            // A node that hears of the retry removes its own attempt at once.
+            if self.chance(0.85) {
+                self.deafen(node, duration, 0.2);
             }
         }
         let strike = SimEvent::FaultStrikes {
@@ -227,6 +221,34 @@ impl Simulation {
             duration,
         };
         self.queue.after(delay, strike);
+    }
+
+    /// Cuts the links to a node. In a `share` of the cases one link stays, so that the node gets
+    /// only some of the later writes.
+    fn deafen(&mut self, node: usize, duration: Instant, share: f64) {
+        let heard = (self.nodes.len() > 2 && self.chance(share)).then(|| self.another_node(node));
+        for other in (0..self.nodes.len()).filter(|&other| other != node && Some(other) != heard) {
+            self.cut(other, node, duration);
+        }
+    }
+
+    /// With two faults at once, most requests find no majority and nothing happens.
+    fn may_strike(&mut self) -> bool {
+        self.struck_node().is_none() || self.chance(self.plan.tuning.overlapping_faults)
+    }
+
+    fn time_of_aimed_fault(&mut self) -> Instant {
+        let tuning = self.plan.tuning;
+        match self.chance(tuning.long_faults) {
+            true => self.random.u64(tuning.long_fault / 2..=tuning.long_fault),
+            // A shorter fault would end before the retry and the next write.
+            false => self.random.u64(tuning.short_fault / 3..=tuning.short_fault),
+        }
+    }
+
+    fn note_fault(&mut self, node: usize, duration: Instant) {
+        self.triggers.busy_until = self.end_of_aimed_faults().max(self.queue.now() + duration);
+        self.triggers.struck = node;
     }
 
     /// Carries out a fault that was aimed at a node.
@@ -255,5 +277,3 @@ const FAULTS: [Feature; 5] = [
     Feature::ProcessCrashes,
     Feature::MachineCrashes,
 ];
-/// The longest pause, stall or cut. Callers wait for much less.
-const LONGEST: Instant = 2 * SECOND;

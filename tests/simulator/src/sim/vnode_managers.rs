@@ -1,6 +1,8 @@
 //! The vnode managers of a simulated node: one, or one for each of its shards. They are used like a
 //! single one, and write their batches together.
 
+use std::cell::OnceCell;
+
 use protocol::disk_space::RoomGauge;
 use protocol::messages::Refusal;
 use protocol::repair::hints::Hints;
@@ -27,6 +29,8 @@ pub(crate) struct VnodeManagers {
     queued: Vec<usize>,
     /// The shards for which a sync in the background is in progress.
     syncing: Vec<usize>,
+    /// The next timeout, until a shard changes. Most events of a node only reach its server.
+    timeout: OnceCell<Option<Time>>,
 }
 
 impl VnodeManagers {
@@ -52,6 +56,7 @@ impl VnodeManagers {
             asking: Vec::new(),
             queued: Vec::new(),
             syncing: Vec::new(),
+            timeout: OnceCell::new(),
         }
     }
 
@@ -62,6 +67,7 @@ impl VnodeManagers {
         inputs: Vec<Input>,
         source: &dyn Source,
     ) -> Result<Commit, SourceError> {
+        self.timeout.take();
         let mut parts = vec![Vec::new(); self.shards.len()];
         for input in inputs {
             self.dispatcher
@@ -108,6 +114,7 @@ impl VnodeManagers {
     }
 
     pub(crate) fn handle_committed(&mut self, now: Time, barrier: Durability) {
+        self.timeout.take();
         for manager in &mut self.shards {
             manager.handle_committed(now, barrier);
         }
@@ -119,6 +126,7 @@ impl VnodeManagers {
         if !self.syncing.is_empty() {
             return false;
         }
+        self.timeout.take();
         let shards = self.shards.iter_mut().enumerate();
         let again = shards.filter_map(|(shard, manager)| manager.poll_sync(now).then_some(shard));
         self.syncing = self.queued.drain(..).chain(again).collect();
@@ -126,6 +134,7 @@ impl VnodeManagers {
     }
 
     pub(crate) fn handle_sync(&mut self, is_done: bool) -> Vec<Output> {
+        self.timeout.take();
         let mut outputs = Vec::new();
         for shard in std::mem::take(&mut self.syncing) {
             let answers = self.shards[shard].handle_sync(is_done).into_iter();
@@ -135,6 +144,7 @@ impl VnodeManagers {
     }
 
     pub(crate) fn handle_failure(&mut self, refusal: Refusal, source: &dyn Source) -> Vec<Output> {
+        self.timeout.take();
         let mut outputs = Vec::new();
         self.asking.clear();
         for (shard, manager) in self.shards.iter_mut().enumerate() {
@@ -145,6 +155,7 @@ impl VnodeManagers {
     }
 
     pub(crate) fn set_space(&mut self, free_bytes: u64, gauge: &RoomGauge) {
+        self.timeout.take();
         for manager in &mut self.shards {
             manager.handle_free(free_bytes);
             manager.set_room(gauge.room());
@@ -153,10 +164,8 @@ impl VnodeManagers {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
-        self.shards
-            .iter()
-            .filter_map(VnodeManager::poll_timeout)
-            .min()
+        let timeouts = self.shards.iter().filter_map(VnodeManager::poll_timeout);
+        *self.timeout.get_or_init(|| timeouts.min())
     }
 
     pub(crate) fn vnode(&self, id: VnodeId) -> Option<&Vnode> {

@@ -2,14 +2,17 @@
 //!
 //! In a large world, all features and faults meet. But most wrong results come from a few
 //! mechanisms, which an average large run meets only a few times. A small world has one partition,
-//! two keys in use at a time, and a few seconds of faults that are aimed at one such mechanism.
+//! a few keys in use at a time, and a few seconds of faults that are aimed at one such mechanism.
 
 use std::fmt;
 use std::str::FromStr;
 
+use fastrand::Rng;
+
 use super::features::{Feature, Features, random_for};
 use super::plan::{Plan, Workloads};
 use super::queue::{MS, SECOND};
+use super::tuning::Tuning;
 use ring::QBits;
 use wire::Kind;
 
@@ -18,8 +21,14 @@ use wire::Kind;
 pub enum World {
     /// Any features, two partitions, and half a minute of faults.
     Large,
-    /// Writes with several attempts, beside deletes, overwrites and truncated logs.
+    /// Writes with several attempts, beside deletes and overwrites.
     Duplicates,
+    /// The same, while an owner misses more events than a pull brings.
+    Backlogs,
+    /// The same, while an owner misses more events than the logs keep.
+    Truncations,
+    /// Contexts that are used after the records of their writes have expired.
+    OldContexts,
     /// Keys that expire as a whole, and are deleted and created again.
     Lifetimes,
     /// Disks that fill up, one by one or all at once.
@@ -32,8 +41,11 @@ pub enum World {
 
 impl World {
     /// The small families.
-    pub const SMALL: [Self; 5] = [
+    pub const SMALL: [Self; 8] = [
         Self::Duplicates,
+        Self::Backlogs,
+        Self::Truncations,
+        Self::OldContexts,
         Self::Lifetimes,
         Self::FullDisks,
         Self::Proposers,
@@ -44,11 +56,14 @@ impl World {
     /// proportion to the wrong results that they have found.
     #[must_use]
     pub fn small(seed: u64) -> Self {
-        match seed % 20 {
-            0..10 => Self::Duplicates,
-            10..17 => Self::Lifetimes,
-            17 => Self::FullDisks,
-            18 => Self::Proposers,
+        match seed % 40 {
+            0..14 => Self::Duplicates,
+            14..17 => Self::Backlogs,
+            17..20 => Self::Truncations,
+            20..22 => Self::OldContexts,
+            22..34 => Self::Lifetimes,
+            34..36 => Self::FullDisks,
+            36..38 => Self::Proposers,
             _ => Self::Jobs,
         }
     }
@@ -59,32 +74,36 @@ impl World {
         let own = match self {
             Self::Large => return Plan::of(seed),
             Self::Duplicates => DUPLICATES,
+            Self::Backlogs => BACKLOGS,
+            Self::Truncations => TRUNCATIONS,
+            Self::OldContexts => OLD_CONTEXTS,
             Self::Lifetimes => LIFETIMES,
             Self::FullDisks => FULL_DISKS,
             Self::Proposers => PROPOSERS,
             Self::Jobs => JOBS,
         };
-        // A later share of a feature replaces an earlier one.
-        let mut features = Features::draw(seed, COMMON.iter().chain(own).copied());
-        let mut random = random_for(seed, "world");
-        let workloads = match (self, random.u32(..10)) {
-            (Self::Proposers, _) => Workloads::default(),
-            _ if features.has(Feature::Loads) => Workloads::CLIENTS,
-            (_, 0..7) if features.has(Feature::OldContexts) && self == Self::Duplicates => {
-                Workloads::CLIENTS
-            }
-            (_, 7..9) if features.has(Feature::OldContexts) => Workloads::RIVALS,
-            (Self::Lifetimes, 0) => {
-                features.set(Feature::KeyExpiry, true);
-                Workloads::default()
-            }
-            (Self::Duplicates | Self::Lifetimes, 1 | 2) => Workloads::RIVALS,
-            (Self::Jobs, _) | (Self::Duplicates | Self::FullDisks, 3..6) => Workloads::CLIENTS,
-            _ => Workloads::TURNS,
+        let base = match self {
+            Self::Backlogs | Self::Truncations | Self::OldContexts => DUPLICATES,
+            _ => &[],
         };
+        // A later share of a feature replaces an earlier one.
+        let mut features = Features::draw(seed, [COMMON, base, own].concat().into_iter());
+        if features.has(Feature::LongLinks) {
+            // These would leave the long links out.
+            for feature in [
+                Feature::TinyLimits,
+                Feature::SmallMessages,
+                Feature::Regions,
+            ] {
+                features.set(feature, false);
+            }
+        }
+        let mut random = random_for(seed, "world");
+        let workloads = self.draw_workloads(&mut features, &mut random);
         let mut plan = Plan::with(seed, features);
         plan.world = self;
         plan.workloads = workloads;
+        plan.tuning = Tuning::of(&plan, &mut random);
         plan.bits = QBits::new(0).expect("a ring may have one partition");
         if plan.regions == 1 && plan.widest() > 1 {
             plan.nodes = plan.widest() + usize::from(plan.has(Feature::SloppyWrites));
@@ -98,20 +117,51 @@ impl World {
         }
         plan.keys = 2;
         plan.clients = if workloads.has_clients { 2 } else { 0 };
-        plan.think = random.u64(10..=80) * MS;
+        plan.think = random.u64(5..=if self == Self::Backlogs { 20 } else { 80 }) * MS;
         plan.delay = plan.delay.min(random.u64(3..=60) * MS);
         plan.slow_disk = plan.slow_disk.min(10 * MS);
         plan.loss = plan.loss.min(80);
-        plan.call_timeout = random.u64(400..=600) * MS;
+        plan.call_timeout = match plan.has(Feature::LongLinks) {
+            true => 1_500 * MS,
+            false => random.u64(400..=600) * MS,
+        };
         plan.short_retry_window = 2 * SECOND;
         plan.fault_phase = match self {
             _ if plan.has(Feature::OldContexts) => random.u64(1_500..=3_000) * MS,
+            Self::Duplicates | Self::Backlogs | Self::Truncations => 3 * SECOND,
             // The sweep follows a delete after about two seconds.
-            Self::Lifetimes => 9 * SECOND,
+            Self::Lifetimes if random.u32(..3) > 0 => 3 * SECOND,
+            Self::FullDisks | Self::Proposers => 4 * SECOND,
             _ => 6 * SECOND,
         };
         plan.insert_lull();
         plan
+    }
+
+    /// Draws the one kind of callers of a small world, besides those that its features bring.
+    fn draw_workloads(self, features: &mut Features, random: &mut Rng) -> Workloads {
+        // In tenths. The rest are the clients of keys that expire.
+        let (turns, rivals, clients) = match self {
+            Self::Large => return Workloads::ALL,
+            Self::Proposers => return Workloads::default(),
+            _ if features.has(Feature::Loads) => return Workloads::CLIENTS,
+            Self::Duplicates => (6, 2, 2),
+            Self::Backlogs => (4, 1, 5),
+            Self::Truncations => (7, 1, 2),
+            Self::OldContexts => (1, 3, 6),
+            Self::Lifetimes => (6, 2, 0),
+            Self::FullDisks => (5, 0, 5),
+            Self::Jobs => (0, 0, 10),
+        };
+        match random.u32(..10) {
+            tenth if tenth < turns => Workloads::TURNS,
+            tenth if tenth < turns + rivals => Workloads::RIVALS,
+            tenth if tenth < turns + rivals + clients => Workloads::CLIENTS,
+            _ => {
+                features.set(Feature::KeyExpiry, true);
+                Workloads::default()
+            }
+        }
     }
 }
 
@@ -120,6 +170,9 @@ impl fmt::Display for World {
         f.write_str(match self {
             Self::Large => "large",
             Self::Duplicates => "duplicates",
+            Self::Backlogs => "backlogs",
+            Self::Truncations => "truncations",
+            Self::OldContexts => "old-contexts",
             Self::Lifetimes => "lifetimes",
             Self::FullDisks => "full-disks",
             Self::Proposers => "proposers",
@@ -149,14 +202,14 @@ const COMMON: Shares = &[
     (Feature::ManyKeys, 30),
     (Feature::Triggers, 60),
     (Feature::TinyLimits, 50),
-    (Feature::Cuts, 75),
-    (Feature::Pauses, 60),
-    (Feature::SlowDisks, 40),
-    (Feature::SlowLinks, 30),
-    (Feature::ProcessCrashes, 30),
-    (Feature::MachineCrashes, 15),
-    (Feature::Isolation, 20),
-    (Feature::Loss, 25),
+    (Feature::Cuts, 85),
+    (Feature::Pauses, 40),
+    (Feature::SlowDisks, 25),
+    (Feature::SlowLinks, 15),
+    (Feature::ProcessCrashes, 20),
+    (Feature::MachineCrashes, 10),
+    (Feature::Isolation, 40),
+    (Feature::Loss, 10),
     (Feature::Duplicates, 20),
     (Feature::InlineReads, 50),
     (Feature::SmallMessages, 20),
@@ -175,17 +228,26 @@ const DUPLICATES: Shares = &[
     (Feature::SloppyWrites, 10),
     (Feature::Sessions, 10),
     (Feature::Clears, 50),
-    (Feature::ShortLogs, 40),
     (Feature::Archives, 20),
-    (Feature::OldContexts, 20),
     (Feature::Wipes, 10),
     (Feature::StoreFaults, 10),
 ];
 
+const BACKLOGS: Shares = &[(Feature::Cuts, 100), (Feature::Maps, 70)];
+
+const TRUNCATIONS: Shares = &[
+    (Feature::ShortLogs, 100),
+    (Feature::Cuts, 100),
+    (Feature::Pauses, 15),
+    (Feature::SlowDisks, 10),
+];
+
+const OLD_CONTEXTS: Shares = &[(Feature::OldContexts, 100), (Feature::ShortLogs, 20)];
+
 const LIFETIMES: Shares = &[
-    (Feature::ProcessCrashes, 50),
+    (Feature::Pauses, 80),
     (Feature::Clears, 40),
-    (Feature::ShortLogs, 15),
+    (Feature::ShortLogs, 10),
     (Feature::OldContexts, 5),
     (Feature::ClockJumps, 10),
     (Feature::Wipes, 5),
@@ -195,7 +257,7 @@ const FULL_DISKS: Shares = &[
     (Feature::FullDisks, 100),
     (Feature::SharedFaults, 50),
     (Feature::MachineCrashes, 40),
-    (Feature::StrongKeys, 30),
+    (Feature::StrongKeys, 50),
     (Feature::MonotonicReads, 40),
     (Feature::Maps, 30),
     (Feature::Clears, 40),
@@ -206,9 +268,10 @@ const PROPOSERS: Shares = &[
     (Feature::StrongKeys, 100),
     (Feature::Leases, 40),
     (Feature::Deaths, 60),
+    (Feature::LongLinks, 30),
     (Feature::OtherN, 40),
     (Feature::Regions, 10),
-    (Feature::LastingFaults, 50),
+    (Feature::LastingFaults, 30),
     (Feature::SlowLinks, 50),
     (Feature::Isolation, 40),
     (Feature::ShortRetryWindow, 15),

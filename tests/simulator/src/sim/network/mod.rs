@@ -42,7 +42,8 @@ impl Simulation {
             return;
         };
         let is_cut = self.cuts.get(&(from, to)).is_some_and(|&cuts| cuts > 0);
-        if is_cut || self.loses_message() {
+        let leaks = is_cut && self.has_faults() && self.chance(self.plan.tuning.leaks);
+        if (is_cut && !leaks) || self.loses_message() {
             self.coverage.count("a message was lost");
             self.trace
                 .note(self.queue.now(), format_args!("n{from} to n{to}: lost"));
@@ -54,7 +55,11 @@ impl Simulation {
             }
             return;
         }
-        self.dispatch(message, self.crossing(from, to));
+        let length = Ord::max(
+            self.nodes[from].length_of_links,
+            self.nodes[to].length_of_links,
+        );
+        self.dispatch(message, self.crossing(from, to) + length);
     }
 
     fn dispatch(&mut self, message: SimMessage, crossing: Instant) {
@@ -66,7 +71,10 @@ impl Simulation {
             self.queue
                 .after(delay, SimEvent::MessageArrives(Box::new(message.clone())));
         }
-        let delay = crossing + self.delay();
+        let mut delay = crossing + self.delay();
+        if self.has_faults() && self.chance(self.plan.tuning.stragglers) {
+            delay += self.up_to(self.plan.tuning.short_fault);
+        }
         self.queue
             .after(delay, SimEvent::MessageArrives(Box::new(message)));
     }

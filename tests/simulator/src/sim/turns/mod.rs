@@ -7,6 +7,7 @@
 
 mod guards;
 mod list_ends;
+mod next_turn;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,16 +27,17 @@ use crate::invariants::{Observation, Violation};
 use crate::one_copy::{OneCopy, Turn};
 use guards::Guard;
 use list_ends::ListChange;
+use next_turn::NextTurn;
 use protocol::keys::KeyPrefix;
 use protocol::vnode::Vnode;
+pub(crate) use requests::TurnBucket;
 use requests::Wish;
-pub(crate) use requests::{TurnBucket, kinds};
 use wire::{
     Edit, Expiry, FailureCode, Key, Kind, OperationId, Part, ReadRequest, Request, Response, Scope,
     State, WithdrawalStep, WriteItem, WriteRequest,
 };
 
-/// The keys that are used in turns, one in each bucket.
+/// The keys that are used in turns.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     keys: Vec<TurnKey>,
@@ -62,6 +64,8 @@ struct TurnKey {
     /// The key was deleted, and its next turn begins when a node sweeps a lifetime.
     awaits_sweep: bool,
     next: NextTurn,
+    /// Another key has taken the place of this one, which is only read from now on.
+    is_retired: bool,
     /// One of the key's writes may have been applied twice.
     has_duplicates: bool,
     /// When nodes last carried out unanswered attempts of the key's writes, by ticket.
@@ -69,17 +73,6 @@ struct TurnKey {
     /// The possible expiry times, in milliseconds, if a retried write has set the time to live.
     /// Each attempt counts from its own arrival, and the manual lets the later attempt prevail.
     retried_end: Option<RangeInclusive<u64>>,
-}
-
-/// The kind of the next turn. An abandoned attempt does harm only if a later write contradicts it,
-/// and the harm shows only until the write after that.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum NextTurn {
-    Any,
-    /// Contradicts a write that had several attempts.
-    Undo,
-    /// Reads until this time, by which the abandoned attempt has spread.
-    ReadUntil(Instant),
 }
 
 /// The request of the caller whose turn it is.
@@ -117,12 +110,20 @@ impl Simulation {
         if !self.plan.workloads.has_turns {
             return;
         }
-        for (index, bucket) in TurnBucket::all(&self.plan).into_iter().enumerate() {
-            let key = self.new_turn_key(bucket);
-            self.turns.keys.push(key);
-            self.wake_after(Caller::Turn(index), SECOND);
+        for bucket in TurnBucket::all(&self.plan) {
+            for _ in 0..self.plan.tuning.keys_at_once {
+                // By then, most owners have caught up.
+                let start = SECOND + self.up_to(400 * MS);
+                self.add_turn_key(bucket, start);
+            }
         }
         self.queue.after(SECOND, SimEvent::LossesAreChecked);
+    }
+
+    fn add_turn_key(&mut self, bucket: TurnBucket, pause: Instant) {
+        let key = self.new_turn_key(bucket);
+        self.wake_after(Caller::Turn(self.turns.keys.len()), pause);
+        self.turns.keys.push(key);
     }
 
     fn new_turn_key(&mut self, bucket: TurnBucket) -> TurnKey {
@@ -136,6 +137,7 @@ impl Simulation {
             awaits_sweep: false,
             has_duplicates: false,
             next: NextTurn::Any,
+            is_retired: false,
             unanswered: BTreeMap::new(),
             retried_end: None,
         }
@@ -145,23 +147,21 @@ impl Simulation {
         let TurnKey {
             bucket,
             awaits_sweep,
+            is_retired,
             ..
         } = self.turns.keys[index];
         self.turns.keys[index] = TurnKey {
             awaits_sweep,
+            is_retired,
             ..self.new_turn_key(bucket)
         };
     }
 
     /// Returns the current keys that expire as a whole, in the buckets that a node knows.
     pub(crate) fn expiring_turn_keys(&self, node: usize) -> impl Iterator<Item = TestKey> {
-        let keys = self.turns.keys.iter().enumerate();
-        let keys = keys.filter(|(_, key)| key.bucket.expires);
-        keys.filter_map(move |(index, key)| {
-            let record = self
-                .state_of(node)?
-                .buckets
-                .of_name(&TurnBucket::name(index))?;
+        let keys = self.turns.keys.iter().filter(|key| key.bucket.expires);
+        keys.filter_map(move |key| {
+            let record = self.state_of(node)?.buckets.of_name(&key.bucket.name())?;
             Some(subject_of(
                 self.plan.bits,
                 record,
@@ -208,30 +208,33 @@ impl Simulation {
                 return;
             }
             let number = self.next_number();
-            let TurnKey { bucket, next, .. } = self.turns.keys[index];
-            let wish = match next {
-                NextTurn::ReadUntil(until) if self.queue.now() < until => Wish::READ,
-                NextTurn::Undo => bucket.draw_undo(number, &mut self.random),
-                NextTurn::Any | NextTurn::ReadUntil(_) => bucket.draw(number, &mut self.random),
+            let key = &self.turns.keys[index];
+            let wish = match &key.next {
+                NextTurn::ReadUntil(until) if self.queue.now() < *until => Wish::READ,
+                NextTurn::ReadAndUndo(_) => Wish::READ,
+                _ if key.is_retired => return,
+                NextTurn::Undo(last) => key.bucket.draw_undo(last, number, &mut self.random),
+                NextTurn::Any | NextTurn::ReadUntil(_) => key.bucket.draw(number, &mut self.random),
             };
             self.begin_turn(index, wish);
         }
         let key = self.turn_key(index);
         let mut owners = self.readable_owners(vnode_of(
             self.plan.bits,
-            &TurnBucket::name(index),
+            &self.turns.keys[index].bucket.name(),
             self.plan.n,
             &key,
         ));
         owners.retain(|&owner| region_of(&self.plan, owner) == 0);
         let is_spread = self.plan.is_small() || self.random.bool();
         let current = self.turns.keys[index].current.as_ref();
-        let owners = match current.and_then(|current| current.guard.step()) {
+        let mut owners = match current.and_then(|current| current.guard.step()) {
             Some(WithdrawalStep::Withdraw(node) | WithdrawalStep::Confirm(node)) => {
                 vec![self.index_of(node)]
             }
             Some(WithdrawalStep::NotApplied) | None => self.in_client_order(owners, is_spread),
         };
+        self.spare_struck_node(index, &mut owners);
         let request = self.turn_request(index, key);
         self.call(Caller::Turn(index), request, &owners);
     }
@@ -258,17 +261,22 @@ impl Simulation {
 
     fn begin_turn(&mut self, index: usize, wish: Wish) {
         let context = self.turns.keys[index].read_context.take();
-        let context = context.filter(|_| self.random.bool()).unwrap_or_default();
+        let is_undo = matches!(self.turns.keys[index].next, NextTurn::Undo(_));
+        let context = context.filter(|_| is_undo || self.random.bool());
+        let context = context.unwrap_or_default();
         let bucket = self.turns.keys[index].bucket;
         let sequence = self.next_number();
         self.turns.keys[index].current = Some(Current {
             part: bucket.part_to_read(sequence),
-            guard: Guard::draw(bucket.kind, &context, &mut self.random),
+            guard: match self.plan.tuning.has_conditions {
+                true => Guard::draw(bucket.kind, &context, &mut self.random),
+                false => Guard::default(),
+            },
             list_change: ListChange::draw(&wish, &mut self.random),
             wish,
             context,
             operation: OperationId {
-                client: (6, self.random.u64(..2)),
+                client: (6, self.random.u64(..self.plan.tuning.clients_of_key)),
                 sequence,
             },
             began: self.queue.now(),
@@ -291,7 +299,7 @@ impl Simulation {
         let list_change = current.list_change.as_ref();
         if current.wish.is_read() || list_change.is_some_and(ListChange::is_searching) {
             let mut read = ReadRequest {
-                bucket: TurnBucket::name(index),
+                bucket: bucket.name(),
                 key,
                 path: Vec::new(),
                 kind: bucket.kind,
@@ -334,7 +342,7 @@ impl Simulation {
         };
         current.guard.apply(&mut item);
         Request::Write(WriteRequest {
-            bucket: TurnBucket::name(index),
+            bucket: bucket.name(),
             partition: key.partition,
             items: vec![item],
             operation: current.operation,
@@ -404,7 +412,7 @@ impl Simulation {
 
     fn handle_answer_of_turn(&mut self, index: usize, end: CallEnd) {
         let now = self.queue.now();
-        let longest = self.plan.scaled(900 * MS);
+        let longest = self.plan.tuning.longest_pause;
         let mut pause = 2 * MS + self.random.u64(..2) * self.up_to(longest);
         let retry_window = self.retry_window().milliseconds() * MS;
         let key = &mut self.turns.keys[index];
@@ -419,18 +427,11 @@ impl Simulation {
             (Some(current), Some(Response::Written(written))) => {
                 key.unanswered.remove(&ticket);
                 let had_lifetime = key.bucket.expires && !key.model.may_be_missing();
-                let is_undone = key.next == NextTurn::Undo;
-                let next = match self.random.u32(..3) {
-                    0 => NextTurn::Any,
-                    1 if is_undone => NextTurn::ReadUntil(self.end_of_aimed_faults() + 100 * MS),
-                    _ if is_undone => NextTurn::ReadUntil(self.end_of_aimed_faults() + SECOND),
-                    _ if current.may_be_applied => NextTurn::Undo,
-                    _ => NextTurn::Any,
-                };
-                if next == NextTurn::Undo {
+                let is_undone = matches!(key.next, NextTurn::Undo(_));
+                self.choose_next_turn(index, &current);
+                if matches!(self.turns.keys[index].next, NextTurn::Undo(_)) {
                     pause = 2 * MS;
                 }
-                self.turns.keys[index].next = next;
                 self.end_turn(index, current, written.state, written.ttl_ms);
                 if had_lifetime
                     && !is_undone
@@ -445,6 +446,7 @@ impl Simulation {
                 let is_whole = current.part == Part::Whole;
                 key.read_context = is_whole.then(|| read.context.into_vec());
                 key.read_at = now;
+                pause = self.pause_before_undo(index).unwrap_or(pause);
                 self.end_turn(index, current, Some(read.state), read.ttl_ms);
             }
             (Some(current), Some(Response::Failed(failure)))
@@ -465,6 +467,7 @@ impl Simulation {
                 }
             }
         }
+        let pause = self.pause_before_read(index).unwrap_or(pause);
         self.wake_after(Caller::Turn(index), pause);
     }
 
@@ -534,7 +537,7 @@ impl Simulation {
         self.coverage
             .add("a turn was retried", current.may_be_applied.into());
         self.ledger.check(&Observation::TurnTaken {
-            key: &format!("{} of {}", key.name, TurnBucket::name(index)),
+            key: &format!("{} of {}", key.name, key.bucket.name()),
             before: &key.model,
             turn: &turn,
         });
@@ -548,8 +551,8 @@ impl Simulation {
     /// a full sync has ended, so only its last state is judged.
     fn has_truncated_attempt(&self, index: usize) -> bool {
         let states = (0..self.nodes.len()).filter_map(|node| self.state_of(node));
-        let mut records =
-            states.filter_map(|state| state.buckets.of_name(&TurnBucket::name(index)));
+        let bucket = self.turns.keys[index].bucket.name();
+        let mut records = states.filter_map(|state| state.buckets.of_name(&bucket));
         records.any(|record| {
             let key = self.turn_key(index);
             self.turns

@@ -5,6 +5,7 @@ use fastrand::Rng;
 use crate::concurrent::tiny_change;
 use crate::sim::features::{Feature, random_for};
 use crate::sim::plan::Plan;
+use crate::sim::tuning::Tuning;
 use crate::sim::worlds::World;
 use protocol::cluster::BucketProperties;
 use wire::{Edit, Expiry, KeyExpiry, Kind, Mutation, Part, Pick, Siblings};
@@ -12,12 +13,14 @@ use wire::{Edit, Expiry, KeyExpiry, Kind, Mutation, Part, Pick, Siblings};
 /// A bucket whose keys are used in turns.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TurnBucket {
+    number: usize,
     pub(crate) kind: Kind,
     pub(crate) expires: bool,
-    /// Whether callers may use features that depend on wall clocks.
-    has_right_clocks: bool,
-    /// Callers delete their key often, and give it a short time to live.
+    /// The kinds of the fields of a map, one bit for each.
+    fields: u32,
+    /// Callers delete their key often.
     is_hurried: bool,
+    tuning: Tuning,
 }
 
 /// What a caller asks for. A read has neither edits nor an expiry.
@@ -34,6 +37,11 @@ impl Wish {
         expiry: Expiry::Default,
         returns_state: false,
     };
+
+    /// Returns whether the request adds or overwrites something.
+    pub(super) fn adds(&self) -> bool {
+        !self.edits.iter().all(is_removal)
+    }
 
     pub(super) fn is_read(&self) -> bool {
         self.edits.is_empty() && self.expiry == Expiry::Default
@@ -54,37 +62,48 @@ impl TurnBucket {
             World::Lifetimes => &[has_time],
             _ => &[has_time && random.u32(..8) == 0],
         };
+        let mut add = |kind, expires, fields: &[Kind]| {
+            all.push(Self {
+                number: all.len(),
+                kind,
+                expires,
+                fields: fields.iter().copied().map(bit_of).sum(),
+                is_hurried,
+                tuning: plan.tuning,
+            });
+        };
         for &expires in expiries {
-            let kinds = kinds(has_right_clocks, expires);
-            for kind in [Kind::Map, kinds[random.usize(..kinds.len())]] {
-                all.push(Self {
-                    kind,
-                    expires,
-                    has_right_clocks,
-                    is_hurried,
-                });
-            }
+            let mut kinds = kinds(has_right_clocks, expires);
+            shuffle_kinds(&mut kinds, plan, &mut random);
+            let of_key = kinds[0];
+            shuffle_kinds(&mut kinds, plan, &mut random);
+            // Only rivals write such a field, so it cannot be the only one.
+            kinds.sort_by_key(|&kind| kind == Kind::Value);
+            kinds.truncate(plan.tuning.kinds_in_map);
+            add(Kind::Map, expires, &kinds);
+            add(of_key, expires, &[]);
         }
         if plan.has(Feature::BoundedCounters) {
-            all.push(Self {
-                kind: Kind::BoundedCounter,
-                expires: false,
-                has_right_clocks,
-                is_hurried,
-            });
+            add(Kind::BoundedCounter, false, &[]);
         }
         all
     }
 
-    pub(crate) fn name(index: usize) -> String {
-        format!("turns{index}")
+    pub(crate) fn name(self) -> String {
+        format!("turns{}", self.number)
+    }
+
+    /// Returns the kinds that the fields of a map may have.
+    pub(crate) fn kinds_of_fields(self) -> Vec<Kind> {
+        let all = Kind::ALL.into_iter().map(|(kind, _)| kind);
+        all.filter(|&kind| self.fields & bit_of(kind) != 0)
+            .collect()
     }
 
     /// Returns the names of the buckets whose keys expire as a whole.
     pub(crate) fn expiring(plan: &Plan) -> impl Iterator<Item = String> + use<> {
-        let all = Self::all(plan).into_iter().enumerate();
-        all.filter(|(_, bucket)| bucket.expires)
-            .map(|(index, _)| Self::name(index))
+        let all = Self::all(plan).into_iter();
+        all.filter(|bucket| bucket.expires).map(Self::name)
     }
 
     pub(crate) fn properties(self, plan: &Plan) -> BucketProperties {
@@ -125,8 +144,7 @@ impl TurnBucket {
         // Some times to live outlast the run, so that the last backup and the watchers must carry
         // them.
         let is_long = random.u32(..if self.is_hurried { 3 } else { 6 }) == 0 && self.expires;
-        let longest_ms = if self.is_hurried { 2_000 } else { 6_000 };
-        let ttl_ms = random.u64(200..=longest_ms) + 3_600_000 * u64::from(is_long);
+        let ttl_ms = self.draw_short_ttl_ms(random) + 3_600_000 * u64::from(is_long);
         let mut expiry = match random.u32(..8) {
             0 | 1 if self.expires => Expiry::After(ttl_ms),
             2 if self.expires => Expiry::IfNone(ttl_ms),
@@ -134,12 +152,12 @@ impl TurnBucket {
             4 if self.expires => Expiry::Never,
             _ => Expiry::Default,
         };
-        let mut edits = match random.u32(..if self.is_hurried { 22 } else { 20 }) {
+        let mut edits = match random.u32(if self.is_hurried { 3..22 } else { 0..20 }) {
             0..6 => return Wish::READ,
             6..8 if self.expires => Vec::new(),
-            8..11 | 20.. if !matches!(self.kind, Kind::GrowSet | Kind::BoundedCounter) => {
+            8..11 | 20.. if !self.deletion().is_empty() => {
                 expiry = Expiry::Default;
-                vec![Edit::of_key(self.kind, Mutation::Delete)]
+                self.deletion()
             }
             _ if self.kind == Kind::Map => self.draw_fields(number, random),
             _ => vec![Edit::of_key(
@@ -155,49 +173,111 @@ impl TurnBucket {
             expiry = [Expiry::After(ttl_ms), Expiry::Never][random.usize(..2)];
         }
         Wish {
-            returns_state: random.u32(..4) == 0,
+            returns_state: self.tuning.has_conditions && random.u32(..4) == 0,
             edits,
             expiry,
         }
     }
 
-    /// Draws a request that removes the key or shortens its life, or else any request.
-    pub(super) fn draw_undo(self, number: u64, random: &mut Rng) -> Wish {
-        let can_delete = !matches!(self.kind, Kind::GrowSet | Kind::BoundedCounter);
-        let (edits, expiry) = match random.u32(..8) {
-            0..4 if self.expires => (Vec::new(), Expiry::After(random.u64(200..=4_000))),
-            0..6 if can_delete => (
-                vec![Edit::of_key(self.kind, Mutation::Delete)],
-                Expiry::Default,
-            ),
-            _ => return self.draw(number, random),
+    /// Draws a request that contradicts the `last` one: a write after a removal, and otherwise
+    /// a removal, a shorter life or another write.
+    pub(super) fn draw_undo(self, last: &Wish, number: u64, random: &mut Rng) -> Wish {
+        let was_removal = !last.edits.is_empty() && !last.adds();
+        if was_removal || random.f64() >= self.tuning.undoing_removals {
+            return self.draw_write(number, random);
+        }
+        let removable = || last.edits.iter().filter(|edit| can_delete(edit.kind));
+        let (edits, expiry) = match random.u32(..6) {
+            0..3 if self.expires => (Vec::new(), Expiry::After(self.draw_short_ttl_ms(random))),
+            0..4 if removable().next().is_some() => {
+                (removable().map(removal_of).collect(), Expiry::Default)
+            }
+            _ if !self.deletion().is_empty() => (self.deletion(), Expiry::Default),
+            _ => return self.draw_write(number, random),
         };
         Wish {
             edits,
             expiry,
-            returns_state: random.bool(),
+            returns_state: self.tuning.has_conditions && random.bool(),
         }
     }
 
+    /// Returns the edits that delete all that can be deleted of a key.
+    fn deletion(self) -> Vec<Edit> {
+        let edits = match self.kind {
+            Kind::Map if !self.tuning.has_conditions => {
+                let kinds = self.kinds_of_fields().into_iter();
+                Vec::from_iter(kinds.map(|kind| of_field(kind, Mutation::Delete)))
+            }
+            kind => vec![Edit::of_key(kind, Mutation::Delete)],
+        };
+        edits
+            .into_iter()
+            .filter(|edit| can_delete(edit.kind))
+            .collect()
+    }
+
+    /// Draws a request that adds or overwrites something.
+    fn draw_write(self, number: u64, random: &mut Rng) -> Wish {
+        let mut wishes = std::iter::repeat_with(|| self.draw(number, random));
+        wishes.find(Wish::adds).expect("the wishes never end")
+    }
+
+    fn draw_short_ttl_ms(self, random: &mut Rng) -> u64 {
+        random.u64(200..=self.tuning.longest_ttl_ms)
+    }
+
     fn draw_fields(self, number: u64, random: &mut Rng) -> Vec<Edit> {
-        let mut kinds = kinds(self.has_right_clocks, self.expires);
+        let mut kinds = self.kinds_of_fields();
         kinds.retain(|&kind| kind != Kind::Value);
         random.shuffle(&mut kinds);
         kinds.truncate(random.usize(1..=4));
-        let edit = |kind: Kind| Edit {
-            path: vec![kind.name().as_bytes().to_vec().into()],
-            kind,
-            mutation: match random.u32(..8) {
-                0 if kind != Kind::GrowSet => Mutation::Delete,
-                _ => draw_change(kind, number, random),
-            },
+        let edit = |kind| match random.u32(..8) {
+            0 if can_delete(kind) => of_field(kind, Mutation::Delete),
+            _ => of_field(kind, draw_change(kind, number, random)),
         };
         kinds.into_iter().map(edit).collect()
     }
 }
 
+/// In a small world, the kinds that the others resemble tend to come first.
+fn shuffle_kinds(kinds: &mut [Kind], plan: &Plan, random: &mut Rng) {
+    const BASIC: [Kind; 4] = [Kind::Register, Kind::Counter, Kind::Set, Kind::Max];
+    let is_favoured = |kind| plan.is_small() && BASIC.contains(&kind);
+    kinds.sort_by_cached_key(|&kind| random.u32(..if is_favoured(kind) { 300 } else { 1_000 }));
+}
+
+/// Returns an edit of the field that is named after its kind.
+fn of_field(kind: Kind, mutation: Mutation) -> Edit {
+    Edit {
+        path: vec![kind.name().as_bytes().to_vec().into()],
+        kind,
+        mutation,
+    }
+}
+
+fn can_delete(kind: Kind) -> bool {
+    !matches!(kind, Kind::GrowSet | Kind::BoundedCounter)
+}
+
+fn bit_of(kind: Kind) -> u32 {
+    1 << kind as u32
+}
+
+fn is_removal(edit: &Edit) -> bool {
+    matches!(edit.mutation, Mutation::Delete | Mutation::Remove(_))
+}
+
+/// Returns the edit that deletes the key or the field of another edit.
+fn removal_of(edit: &Edit) -> Edit {
+    Edit {
+        mutation: Mutation::Delete,
+        ..edit.clone()
+    }
+}
+
 /// Returns the kinds of keys and fields. The latest value is chosen by clocks.
-pub(crate) fn kinds(has_right_clocks: bool, expires: bool) -> Vec<Kind> {
+fn kinds(has_right_clocks: bool, expires: bool) -> Vec<Kind> {
     let is_possible = |kind: &Kind| match kind {
         Kind::Map | Kind::BoundedCounter => false,
         Kind::Value | Kind::Register => has_right_clocks,
