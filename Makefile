@@ -40,7 +40,11 @@ SEEDS ?= $(if $(filter large,$(WORLD)),200,5000)
 # second build. Each selects the whole workspace, so that cargo chooses the same features for the
 # crates beneath, and compiles them once.
 QUICK := --workspace --locked --profile dev --no-default-features --features rocksdb
-TESTED := --workspace --locked --profile test
+EDITED := --workspace --locked --profile test
+# As one unit each, these crates run the simulator 1.7 times as fast, and compile as quickly. But an
+# edit then compiles all of a crate again, so `make replay` and plain cargo keep many units.
+ONE_UNIT := common crdt protocol ring simulator store wire
+TESTED := $(EDITED) $(ONE_UNIT:%=--config profile.test.package.starling-%.codegen-units=1)
 
 # The test binaries of each tier. The pure ones wait for no clock, socket or disk, so that no load
 # can make them fail.
@@ -49,8 +53,8 @@ QUICK_PURE := models simulator starling_common starling_protocol starling_wire r
 LONG_TESTS := --test processes --test ring_models --test simulation
 LONG_PURE := ring_models simulation
 
-# The commit of the previous release, 0.6.0. A cluster of it must be able to upgrade and roll back.
-RELEASES ?= b33fe2e5
+# The commit of the previous release, 0.7.0. A cluster of it must be able to upgrade and roll back.
+RELEASES ?= 22a81349
 
 SUMMARY := $(abspath $(or $(CARGO_TARGET_DIR),target))/test-summary
 
@@ -77,7 +81,8 @@ BINARY ?= $(RELEASED)
 DEBUG := $(or $(CARGO_TARGET_DIR),target)/debug/starling
 DEMO := $(or $(wildcard $(RELEASED)),$(DEBUG))
 SIMULATE := $(dir $(DEBUG))simulate
-REPLAY_OVER_QUIC := cargo test $(TESTED) --test simulation replay -- --ignored --nocapture
+REPLAY := cargo build $(EDITED) --bin simulate && $(SIMULATE) replay $(WORLD)
+REPLAY_OVER_QUIC := cargo test $(EDITED) --test simulation replay -- --ignored --nocapture
 
 # $(call step,NAME,COMMAND): the recipe line that runs one step. The command has no comma and no
 # single quote.
@@ -95,7 +100,7 @@ SIDE_BY_SIDE := --jobs=3 STARLING_SIDE_BY_SIDE=yes
 	deny semver instructions storage vm fuzz fix reference bench costs drill deaths drill-build bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
 
 # Most targets compile whole crates once. Incremental data would only cost them time and gigabytes.
-unit simulate: export CARGO_INCREMENTAL = 1
+unit replay: export CARGO_INCREMENTAL = 1
 export CARGO_INCREMENTAL ?= 0
 
 # A test must not pass or fail by chance. `make unit` and plain cargo draw new cases.
@@ -210,9 +215,9 @@ simulate: setup
 sim: simulate ## The simulator alone, with assertions, on SEEDS=n fresh seeds of WORLD=small or large.
 	$(call step,simulation,STARLING_SEEDS=$(SEEDS) $(SIMULATE) seeds $(WORLD))
 
-replay: simulate ## Repeats a run of the simulator: WORLD=... STARLING_SEED=n, or STARLING_WIRE_SEED=n.
+replay: setup ## Repeats a run of the simulator: WORLD=... STARLING_SEED=n, or STARLING_WIRE_SEED=n.
 	$(if $(STARLING_SEED)$(STARLING_WIRE_SEED),,$(error Name the run: make replay STARLING_SEED=n))
-	$(call step,replay,$(if $(STARLING_SEED),$(SIMULATE) replay $(WORLD),$(REPLAY_OVER_QUIC)))
+	$(call step,replay,$(if $(STARLING_SEED),$(REPLAY),$(REPLAY_OVER_QUIC)))
 
 past-fixes: simulate ## Undoes past fixes, and shows how soon fresh seeds of WORLD=... notice each.
 	$(call step,past fixes,$(SIMULATE) past-fixes $(WORLD))

@@ -277,11 +277,10 @@ const CRATES: &[(&str, Names, Names)] = &[
             "store",
             "runtime",
             "backup",
-            "gateway",
-            "redis_front",
         ],
         &["rocksdb"],
     ),
+    ("tests/simulator/models", FAMILY, &["rocksdb"]),
     ("tests/repository", &[], RUNTIME),
 ];
 type Names = &'static [&'static str];
