@@ -83,7 +83,9 @@ fn a_full_owner_is_not_left_behind_while_another_lacks_events_of_an_earlier_cut(
         replicate_and_cut(&mut owners);
         // Now the second owner misses a write, and the third has all that is still logged.
         let [first, _, third] = &mut owners;
-        first.write(2, &Context::default(), put("logged")).unwrap();
+        first
+            .write(2, &Context::default(), Action::Increment(1))
+            .unwrap();
         third.pull(first);
         exchange_clocks(&mut owners);
         let (first, is_second) = (&mut owners[0], |node| node == NODES[1]);
