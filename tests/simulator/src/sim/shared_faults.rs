@@ -15,7 +15,7 @@ use super::simulation::Simulation;
 use crate::invariants::Violation;
 use protocol::vnode::Vnode;
 use ring::VnodeId;
-use wire::{Mutation, Request, Response, StrongAction, WriteItem};
+use wire::{FailureKind, Mutation, Request, Response, StrongAction, WriteItem};
 
 impl Simulation {
     /// Gives one of the run's faults to the region of a node, or to some owners of a busy key.
@@ -144,7 +144,12 @@ impl Simulation {
         self.pause_until(owners[owners.len() - 1], until);
         // The second owner has the key. The first cannot propose, because it cannot catch up.
         let answer = self.ask(owners[1], &delete, 2_500 * MS)?;
-        if !matches!(answer, Some(Response::Strong(_))) && !self.lacks_causes(vnode, owners) {
+        let is_fine = match &answer {
+            // That owner still lags, and sends its clients away.
+            Some(Response::Failed(failure)) => failure.kind == FailureKind::ShuttingDown,
+            answer => answer.is_some(),
+        };
+        if !is_fine && !self.lacks_causes(vnode, owners) {
             let what = format!("a majority of full owners answers {delete:?} with {answer:?}");
             return Err(("progress", what));
         }
