@@ -184,7 +184,7 @@ quick-pure:
 	@$(ASIDE) deploy/test_binaries.sh quick only $(QUICK_PURE)
 
 quick-real:
-	@RUST_TEST_THREADS=3 deploy/test_binaries.sh quick except $(QUICK_PURE)
+	@STARLING_STEPS=2 RUST_TEST_THREADS=3 deploy/test_binaries.sh quick except $(QUICK_PURE)
 	$(call step,demo,$(DEBUG) demo --no-shell)
 
 long-build: setup
@@ -196,7 +196,7 @@ long-pure:
 
 # Most of these tests wait, so more of them run at a time than there are cores.
 long-real:
-	@RUST_TEST_THREADS=5 deploy/test_binaries.sh long except $(LONG_PURE)
+	@STARLING_STEPS=2 RUST_TEST_THREADS=3 deploy/test_binaries.sh long except $(LONG_PURE)
 
 unit: setup ## The unit tests of one crate: CRATE=protocol, and ONLY=part of their names.
 	$(call step,unit tests,cargo test --locked --profile dev --package starling-$(CRATE) --lib \

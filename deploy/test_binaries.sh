@@ -7,6 +7,7 @@
 #   deploy/test_binaries.sh TIER only NAME...        runs these, each as a step
 #   deploy/test_binaries.sh TIER except NAME...      runs all others
 #
+# STARLING_STEPS says how many steps run at a time; by default one.
 # TIER names the list of binaries that `build` writes: quick or long.
 # The unit tests of a crate have the name of its library.
 set -euo pipefail
@@ -26,42 +27,46 @@ add() {
 }
 
 run() {
-    local mode=$1 name binary directory is_named status=0
-    shift
-    for name in "$@"; do
+    local name
+    for name in "${@:2}"; do
         grep -q "^$name"$'\t' "$list" || fail "there is no test binary named $name"
     done
     # Otherwise the tests of real processes would call cargo.
     export STARLING_BINARY=${STARLING_BINARY:-$target/starling}
     export STARLING_EXAMPLES=$target/examples
+    # A step often ends with one slow test, which mostly waits. The next step runs meanwhile.
+    print_steps "$@" | xargs -0 -r -n 2 -P "${STARLING_STEPS:-1}" deploy/step.sh
+}
+
+# Prints the name and the command of each step.
+print_steps() {
+    local mode=$1 name binary directory is_named
+    shift
     while IFS=$'\t' read -r name binary directory; do
         if [[ " $* " = *" $name "* ]]; then is_named=only; else is_named=except; fi
         [ "$is_named" = "$mode" ] || continue
         if [ "$name" = processes ] || [ "$name" = features ]; then
-            run_by_module "$binary" "$directory" || status=1
+            print_modules "$binary" "$directory"
         else
-            run_step "$name" "$binary" "$directory" || status=1
+            print_step "$name" "$binary" "$directory"
         fi
     done <"$list"
-    return "$status"
 }
 
-# Some modules put a cluster under full load, which would let the requests of others time out.
-run_by_module() {
-    local binary=$1 directory=$2 tests module status=0
-    tests=$("$binary" --list --format terse | sed 's/: test$//')
+# A step for each module shows where the time goes.
+print_modules() {
+    local binary=$1 directory=$2 tests module
+    tests=$("$binary" --list --format terse </dev/null | sed 's/: test$//')
     [ -n "$tests" ] || fail "$binary lists no tests"
     for module in $(cut -d : -f 1 <<<"$tests" | uniq); do
-        run_step "$module" "$binary" "$directory" --exact $(grep "^$module::" <<<"$tests") ||
-            status=1
+        print_step "$module" "$binary" "$directory" --exact $(grep "^$module::" <<<"$tests")
     done
-    return "$status"
 }
 
-run_step() {
+print_step() {
     local name=$1 binary=$2 directory=$3
     shift 3
-    deploy/step.sh "tests: $name" "$(printf 'cd %q && exec %q' "$directory" "$binary") $*" </dev/null
+    printf 'tests: %s\0cd %q && exec %q %s\0' "$name" "$directory" "$binary" "$*"
 }
 
 fail() {

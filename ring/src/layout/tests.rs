@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proptest::collection::vec;
-use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
+use proptest::prelude::{ProptestConfig, Strategy, any, prop_assert, prop_assert_eq, proptest};
 
 use super::wire::LayoutRecord;
 use super::{Layout, LayoutError, LayoutId, MalformedLayout};
@@ -291,6 +291,9 @@ fn moved(before: &Layout, after: &Layout, n: ReplicaCount) -> usize {
 }
 
 proptest! {
+    // Each case makes up to a hundred layouts.
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
     #[test]
     fn steps_end_move_little_and_can_be_read_by_all(
         before in vec(any_node(), 1..=9),

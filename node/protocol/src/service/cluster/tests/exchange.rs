@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
+use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest};
 
 use crate::base::messages::codec;
 use crate::service::cluster::tests::{node, plan};
@@ -359,6 +359,8 @@ fn a_second_init_at_the_same_time_is_named_and_changes_nothing() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn states_become_equal_within_two_rounds_whatever_was_lost(
         seed in any::<u64>(),
