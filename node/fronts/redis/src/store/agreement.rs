@@ -87,10 +87,11 @@ impl Store {
             let is_unused = is_new && is_missing && mark.siblings().is_empty();
             ensure!(
                 is_unused || self.settings.makes_strict,
-                "the fronts named {} are not strict: they have granted locks on any key, and run a \
-                 MULTI that writes several keys, which this version refuses; nothing was changed: \
-                 name all locks with --strong, add --allow-partial-multi where MULTI is only a \
-                 pipeline, and start one front with --strict",
+                "the fronts named {} are not strict: that name dates from before 0.7.0, when \
+                 fronts granted locks on any key and ran a MULTI that writes several keys, which \
+                 this version refuses; nothing was changed: name all locks with --strong, add \
+                 --allow-partial-multi where MULTI is only a pipeline, and start one front with \
+                 --strict",
                 self.settings.name
             );
             let put = bucket.put(UPGRADED, STRICT).context(mark.context());
