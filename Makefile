@@ -96,7 +96,7 @@ SIDE_BY_SIDE := --jobs=3 STARLING_SIDE_BY_SIDE=yes
 
 .PHONY: help demo install package test test-all test-long setup test-programs check format tidy \
 	lint lint-script lean doc quick-build quick-pure quick-real long-build long-pure long-real \
-	unit doctests mutants simulate sim replay past-fixes chaos release-check crates newest upgrade chart gateway redis \
+	tested-node unit doctests mutants simulate sim replay past-fixes chaos release-check crates newest upgrade chart gateway redis \
 	deny semver instructions storage vm fuzz fix reference bench costs drill deaths drill-build bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
 
 # Most targets compile whole crates once. Incremental data would only cost them time and gigabytes.
@@ -187,6 +187,12 @@ quick-real:
 	@STARLING_STEPS=2 RUST_TEST_THREADS=3 deploy/test_binaries.sh quick except $(QUICK_PURE)
 	$(call step,demo,$(DEBUG) demo --no-shell)
 
+# Otherwise the tests of real processes would call plain cargo, which builds the node again.
+tested-node: setup
+	$(call step,build of the node,cargo build $(TESTED) --bin starling)
+
+chaos reference $(RELEASES:%=upgrade-from-%): export STARLING_BINARY ?= $(abspath $(DEBUG))
+
 long-build: setup
 	$(call step,build of the long tests,deploy/test_binaries.sh long build $(TESTED) $(LONG_TESTS) \
 		&& cargo build $(TESTED) --bin starling --examples)
@@ -223,7 +229,7 @@ past-fixes: simulate ## Undoes past fixes, and shows how soon fresh seeds of WOR
 	$(call step,past fixes,$(SIMULATE) past-fixes $(WORLD))
 
 chaos: export STARLING_CHAOS_SEED ?= $(strip $(shell od -An -N4 -tu4 /dev/urandom))
-chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wrong clocks, for MINUTES=n.
+chaos: tested-node test-programs ## Five real nodes under cuts, kills, full disks, wrong clocks, for MINUTES=n.
 	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test $(TESTED) \
 		--test processes chaos:: -- --nocapture)
 
@@ -264,7 +270,7 @@ newest: setup ## Lints with the newest versions of all dependencies.
 
 upgrade: $(RELEASES:%=upgrade-from-%) ## A rolling upgrade from the previous release and back.
 
-upgrade-from-%: setup
+upgrade-from-%: tested-node
 	$(call step,upgrade from $*,STARLING_PREDECESSOR=$$(deploy/predecessor.sh $*) \
 		&& export STARLING_PREDECESSOR \
 		&& cargo test $(TESTED) --test processes -- upgrade:: --ignored --nocapture)
@@ -273,7 +279,7 @@ fix: setup ## Applies what clippy and rustfmt can repair.
 	$(call step,fix lints,cargo clippy --fix --allow-dirty --allow-staged $(QUICK) --all-targets)
 	$(call step,fix format,cargo fmt --all)
 
-reference: setup ## Generates docs/reference from the code; CI checks that it is current.
+reference: tested-node ## Generates docs/reference from the code; CI checks that it is current.
 	$(call step,reference,STARLING_WRITE_REFERENCE=yes cargo test $(TESTED) --quiet \
 		--test processes reference::)
 
