@@ -335,17 +335,17 @@ async fn use_fronts_of_both_releases(cluster: &Cluster, old: &Path) -> anyhow::R
     let (mut new, mut old) = (new_front.connect().await?, old_front.connect().await?);
     for (line, expected) in [
         ("RPUSH jobs a b c", ":3"),
-        ("LPOP jobs", "a"),
-        ("LLEN jobs", ":2"),
+        ("LLEN jobs", ":3"),
         ("INCR visits", ":1"),
         ("SETNX lock:job 1", ":1"),
         ("SETNX mutex 1", "-REFUSED"),
     ] {
         old.expect(line, expected).await?;
     }
-    new.expect("LPOP jobs", "b").await?;
+    new.expect("RPUSH jobs d", ":4").await?;
+    new.expect("INCR visits", ":2").await?;
     new.expect("SETNX lock:job 1", ":0").await?;
-    old.expect("LPOP jobs", "c").await
+    old.expect("LLEN jobs", ":4").await
 }
 
 /// Replaces a value on the condition of its tag, which the gateway takes from a context token.

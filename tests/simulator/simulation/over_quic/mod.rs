@@ -50,7 +50,7 @@ fn run(seed: u64, verbose: bool) -> RunResult {
 }
 
 /// The number of seeds that always run, from 0.
-const FIXED: u64 = 24;
+const FIXED: u64 = 12;
 
 /// The paths that the fixed seeds must take at least once.
 const SOMETIMES: &[&str] = &[

@@ -18,7 +18,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `worlds`, `features`, `plan`, `tuning`, `limits` | what a seed decides before the first event |
+//! | `worlds`, `features`, `plan`, `tuning`, `limits` | what a seed decides at the start |
 //! | `queue`, `simulation` | virtual time, and the event loop |
 //! | `node`, `disk` | a node: clocks, process, disk |
 //! | `vnode_managers`, `committer` | a replica for each shard, and its way from inputs to outputs |

@@ -130,7 +130,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Deletes a strong key that the first owner has missed, while the vote of that owner is needed.
+    /// Deletes a strong key that the first owner has missed, while that owner's vote is needed.
     fn delete_beside_paused_owner(
         &mut self,
         vnode: VnodeId,
