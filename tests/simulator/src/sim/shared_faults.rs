@@ -149,7 +149,7 @@ impl Simulation {
             Some(Response::Failed(failure)) => failure.kind == FailureKind::ShuttingDown,
             answer => answer.is_some(),
         };
-        if !is_fine && !self.lacks_causes(vnode, owners) {
+        if !is_fine && !self.lacks_causes(vnode, owners) && !self.has_backlog(vnode, owners) {
             let what = format!("a majority of full owners answers {delete:?} with {answer:?}");
             return Err(("progress", what));
         }
@@ -182,6 +182,20 @@ impl Simulation {
             let process = self.nodes[owner].process.as_ref();
             let replica = process.and_then(|process| process.manager.vnode(vnode));
             replica.is_some_and(|replica| !replica.missing_causes().is_empty())
+        })
+    }
+
+    /// Returns true if an owner lacks more events than one pull searches. The key that such an
+    /// owner needs for its vote may lie beyond the search, and the backlog waits for space.
+    fn has_backlog(&self, vnode: VnodeId, owners: &[usize]) -> bool {
+        let clocks = owners.iter().filter_map(|&owner| {
+            let process = self.nodes[owner].process.as_ref()?;
+            Some(process.manager.vnode(vnode)?.clock())
+        });
+        let most = self.config().limits.events_per_pull as u64;
+        clocks.clone().any(|own| {
+            let mut lacked = clocks.clone().map(|other| other.missing_from(own).len());
+            lacked.any(|events| events > most)
         })
     }
 
