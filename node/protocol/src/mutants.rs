@@ -459,6 +459,10 @@ pub enum Mutant {
     CopyingOwnerCountsAsIntact,
     /// A node that takes over a write knocks at the first owner only after its clock query.
     KnockFollowsClockQuery,
+    /// A write that changes nothing is acknowledged before the state that it has found is durable.
+    UnchangedAcknowledgedAtOnce,
+    /// A watch of a synced bucket shows events that no owner has synced.
+    WatchShowsUnsynced,
 }
 
 impl Mutant {

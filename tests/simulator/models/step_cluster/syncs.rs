@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use crdt::kinds::Leaf;
 use protocol::coordinator::{ClientOperation, OperationError, OperationResult, ReadOperation};
 use protocol::messages::{Refusal, Selection};
 use protocol::mutants::{Mutant, assert_catches};
+use protocol::vnode::{Action, Command};
 use protocol::vnode_manager::{Output, VnodeManagerConfig};
 use ring::{ClusterId, NodeId, QBits, Region, ReplicaCount, Zone};
 use simulator::rings::of_zones;
-use simulator::step_cluster::{StepCluster, put};
+use simulator::step_cluster::{StepCluster, command, put};
 use wire::{Durability, Scope};
 
 #[test]
@@ -25,6 +27,26 @@ fn any_two_synced_owners_acknowledge_and_one_does_not() {
         cluster.resume_disk(nodes[slow]);
         assert_eq!(write(&mut cluster, 2, Scope::Local, false), Ok(2));
     }
+}
+
+#[test]
+fn a_second_delete_waits_for_the_sync_of_the_first() {
+    assert_catches(Mutant::UnchangedAcknowledgedAtOnce, || {
+        let mut cluster = owners_and_stand_ins();
+        let nodes = cluster.nodes::<5>();
+        let send = |cluster: &mut StepCluster, sequence, action| {
+            coordinate(cluster, command(sequence, action), Scope::Local, false)
+        };
+        assert!(send(&mut cluster, 1, Action::Increment(5)).is_ok());
+        nodes.iter().for_each(|&node| cluster.stall_disk(node));
+        let delete = Action::Clear(Some(Leaf::Share));
+        assert!(send(&mut cluster, 2, delete.clone()).is_err());
+        let early = send(&mut cluster, 3, delete.clone());
+        cluster.resume_disk(nodes[0]);
+        let with_one = send(&mut cluster, 4, delete.clone());
+        cluster.resume_disk(nodes[2]);
+        early.is_err() && with_one.is_err() && send(&mut cluster, 5, delete).is_ok()
+    });
 }
 
 #[test]
@@ -150,7 +172,16 @@ fn write(
     scope: Scope,
     sloppy: bool,
 ) -> Result<u8, OperationError> {
-    let mut operation = cluster.operation(put(sequence), 2, 0, sloppy);
+    coordinate(cluster, put(sequence), scope, sloppy)
+}
+
+fn coordinate(
+    cluster: &mut StepCluster,
+    command: Command,
+    scope: Scope,
+    sloppy: bool,
+) -> Result<u8, OperationError> {
+    let mut operation = cluster.operation(command, 2, 0, sloppy);
     if let ClientOperation::Write(write) = &mut operation {
         write.durability = Durability::Synced;
         write.scope = scope;

@@ -552,7 +552,8 @@ pub struct Written {
 pub enum Sending {
     /// Send these new deltas.
     Changes(Vec<Change>),
-    /// The operation was already applied. Ask the owners to confirm or pull these events.
+    /// The operation was already applied, or finds nothing to change. Ask the owners to confirm or
+    /// pull these events.
     Again(DotSet),
     /// Send nothing: the retried operation was durable on every owner, and its events are trimmed.
     /// The listed owners are known to still hold the events. Any other owner may have lost its

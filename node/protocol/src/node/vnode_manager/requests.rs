@@ -1,7 +1,7 @@
 //! Answers to the requests of peers.
 
 use crate::base::messages::{
-    CopyJournal, Fitness, Kept, Outlook, OwnFitness, PeerReply, PeerRequest, Pull, PullKey,
+    Again, CopyJournal, Fitness, Kept, Outlook, OwnFitness, PeerReply, PeerRequest, Pull, PullKey,
     ReadRows, Refusal, Replicate, RowsRead,
 };
 use crate::base::storage::SourceError;
@@ -55,7 +55,16 @@ impl VnodeManager {
 
     /// Returns which vnode must be how durable before the reply to a request leaves.
     fn asked_durability(&self, request: &PeerRequest) -> Option<(VnodeId, Durability)> {
+        let is_durable = |again: &Again| {
+            let durable = self
+                .vnodes
+                .get(&again.vnode)
+                .map(|it| it.owners().durable());
+            // A request without events asks for all that this owner has.
+            !again.dots.is_empty() && durable.is_some_and(|it| it.dots().covers(&again.dots))
+        };
         match request {
+            PeerRequest::Again(again) if is_durable(again) => None,
             PeerRequest::Replicate(replicate) | PeerRequest::Keep(Kept::Changes(replicate)) => {
                 Some((replicate.vnode, replicate.durability))
             }

@@ -159,6 +159,13 @@ impl EventLog {
         )
     }
 
+    /// Returns the recent events of the partition keys with these tokens.
+    pub(super) fn recent_of(&self, tokens: &[Token]) -> DotSet {
+        let recent = self.recent.iter();
+        let found = recent.filter(|(_, token)| token.is_some_and(|it| tokens.contains(&it)));
+        found.map(|&(dot, _)| dot).collect()
+    }
+
     /// Saves memory by letting the checkpoint refer to `archive`, if the checkpoint covers the
     /// archive.
     pub(super) fn share(&mut self, archive: &Arc<Archive>) {

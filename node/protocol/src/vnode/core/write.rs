@@ -425,7 +425,7 @@ impl Writer<'_> {
         changes.extend(self.follow_up(hlc, id, &changed_rows, stage)?);
         Ok(Written {
             sending: if changes.is_empty() {
-                Sending::Nothing
+                self.sending_of_no_change(command)
             } else {
                 Sending::Changes(changes)
             },
@@ -437,6 +437,24 @@ impl Writer<'_> {
             end: None,
             at_ms: 0,
         })
+    }
+
+    /// Returns what the owners must confirm for a write that changes nothing. Such a write relies
+    /// on earlier events, such as the first of two deletes, which a power failure could still undo.
+    fn sending_of_no_change(&self, command: &Command) -> Sending {
+        mutant!(UnchangedAcknowledgedAtOnce => return Sending::Nothing);
+        let State {
+            clock, owners, log, ..
+        } = &*self.state;
+        let unsafe_events = clock.dots().difference(&owners.durable_everywhere());
+        let mut keys = command.targets.iter().map(|target| &target.prefix);
+        // A stand-in knows no owners, and its coordinator refuses the write.
+        if !owners.are_known() || keys.all(|key| log.possibly_of(&unsafe_events, key).is_empty()) {
+            return Sending::Nothing;
+        }
+        // Older events may be a backlog that an owner cannot pull in time. The clock query has
+        // found them at w owners, and an owner that confirms anything syncs all that it has.
+        Sending::Again(unsafe_events.intersection(&log.recent_of(&command.tokens())))
     }
 
     /// Removes the aliases and cancels the duplicates that a write has outdated. Each row comes
