@@ -283,6 +283,12 @@ impl ClusterMap {
         self.ring.preference(self.n(bucket), token)
     }
 
+    /// Returns the partition of the ring that holds all keys with this partition key.
+    pub(crate) fn partition_of(&self, bucket: &str, partition_key: &[u8]) -> PartitionId {
+        let token = self.ring.token(BucketId::of_name(bucket), partition_key);
+        self.ring.layout().q_bits().partition(token)
+    }
+
     /// The nodes that may stand in for the owners of these keys, the best one first.
     pub(crate) fn stand_ins_of(&self, bucket: &str, partition_key: &[u8]) -> Vec<NodeId> {
         let token = self.ring.token(BucketId::of_name(bucket), partition_key);

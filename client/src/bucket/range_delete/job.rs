@@ -3,10 +3,15 @@
 //! One changed key makes a node refuse its whole batch. The job then halves the batch until that
 //! key is alone, which takes two requests for each halving. A batch that is too large is halved in
 //! the same way.
+//!
+//! A key that the job does not find may be gone by a delete that is not durable yet, such as one of
+//! an earlier attempt. So the job ends with a monotonic read in each partition of the ring that it
+//! has searched, which makes all that the owners have seen there as durable as the deletion asks.
 
+use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 
 use super::{PartitionKeys, RangeDelete, RangeDeleted};
 use crate::answers::ReadAnswer;
@@ -20,6 +25,8 @@ struct Job<'a> {
     request: &'a RangeDelete,
     kind: Kind,
     r: Option<u8>,
+    /// `None` if a single replica acknowledges the deletes, which then must not wait for others.
+    confirming_r: Option<u8>,
 }
 
 /// A key that a scan has found.
@@ -38,14 +45,18 @@ pub(super) async fn run(request: RangeDelete) -> Result<RangeDeleted, Error> {
         _ if is_backwards => Err(Error::local(ErrorKind::BadRequest, BACKWARDS)),
         PartitionKeys::One(partition_key) => {
             let job = Job::new(&request).await?;
-            job.delete_within(partition_key.clone()).await
+            let deleted = job.delete_within(partition_key.clone());
+            deleted
+                .and_then(|()| job.confirm(partition_key.clone()))
+                .await
         }
         PartitionKeys::WithPrefix(prefix) if prefix.is_empty() => {
             Err(Error::local(ErrorKind::BadRequest, EMPTY_PREFIX))
         }
         PartitionKeys::WithPrefix(prefix) => {
             let job = Job::new(&request).await?;
-            job.delete_partition_keys(prefix).await
+            let deleted = job.delete_partition_keys(prefix);
+            deleted.and_then(|()| job.confirm_everywhere()).await
         }
     };
     request.tally.finish(result)
@@ -64,8 +75,11 @@ impl<'a> Job<'a> {
             return Err(Error::local(ErrorKind::UnknownBucket, message));
         };
         check_kind(&bucket)?;
+        let w = request.w.or(target.client.profile().default_w());
+        let w = w.unwrap_or(bucket.w);
         Ok(Self {
             request,
+            confirming_r: (w > 1 || owner_count(&target, &bucket) == 1).then_some(w),
             kind: bucket.kind,
             r: request.r.or_else(|| overlapping_r(&target, &bucket)),
         })
@@ -120,6 +134,43 @@ impl<'a> Job<'a> {
                 batch.clear();
             }
         }
+    }
+
+    /// Waits until the state of this partition key's partition of the ring is durable.
+    async fn confirm(&self, partition_key: Vec<u8>) -> Result<(), Error> {
+        let request = self.request;
+        let Some(r) = self.confirming_r else {
+            return Ok(());
+        };
+        let key = Key::new(partition_key, UNUSED_SORT_KEY);
+        let read = request.bucket.state(key, self.kind).scope(request.scope);
+        let profile = request
+            .bucket
+            .target("")
+            .client
+            .profile()
+            .default_durability();
+        let read = read
+            .confirming(request.durability.or(profile))
+            .before_removal();
+        read.with_options(Some(r), request.timeout).await.map(drop)
+    }
+
+    async fn confirm_everywhere(&self) -> Result<(), Error> {
+        let target = self.request.bucket.target("");
+        let map = target.client.map();
+        let mut partition_keys = BTreeMap::new();
+        let mut number = 0_u64;
+        while partition_keys.len() < map.partitions() as usize {
+            let partition_key = number.to_string().into_bytes();
+            let partition = map.partition_of(&target.bucket, &partition_key);
+            partition_keys.insert(partition, partition_key);
+            number += 1;
+        }
+        stream::iter(partition_keys.into_values())
+            .map(Ok)
+            .try_for_each_concurrent(CONCURRENCY, |found| self.confirm(found))
+            .await
     }
 
     fn scan(&self, partition_key: &[u8]) -> Scan<Entry<Context>> {
@@ -247,13 +298,19 @@ fn check_kind(bucket: &BucketProperties) -> Result<(), Error> {
 /// job could miss an acknowledged key, and still succeed.
 fn overlapping_r(target: &KeyTarget, bucket: &BucketProperties) -> Option<u8> {
     let profile = target.client.profile();
-    let owners = target.client.map().owners(&bucket.name, &target.key).len();
-    let owners = u8::try_from(owners).unwrap_or(bucket.n);
+    let owners = owner_count(target, bucket);
     let w = profile.default_w().map_or(bucket.w, |w| w.min(bucket.w));
     let r = owners.saturating_sub(w.saturating_sub(1));
     (r > profile.default_r().unwrap_or(bucket.r)).then_some(r)
 }
 
+fn owner_count(target: &KeyTarget, bucket: &BucketProperties) -> u8 {
+    let owners = target.client.map().owners(&bucket.name, &target.key).len();
+    u8::try_from(owners).unwrap_or(bucket.n)
+}
+
+/// The key of the final read. Any key serves, and one that does not exist costs least.
+const UNUSED_SORT_KEY: &str = "the end of a deletion";
 /// A node applies a batch at once, while its other writes wait.
 const KEYS_PER_BATCH: usize = 128;
 /// How many partition keys are deleted at a time. Each holds one page in memory.

@@ -33,8 +33,9 @@ use wire::{Durability, Key, Scope};
 /// [kept](RangeDeleted::kept). A key that is too large to be read or checked in one request is
 /// deleted without a condition, as by [`Bucket::delete`]. Keys that are created meanwhile may stay.
 ///
-/// The deletion is not atomic. It succeeds only after the last page. After an error or a
-/// cancellation, repeat it: the repetition deletes the rest, and also what was written since.
+/// The deletion is not atomic. It succeeds only after the last page, once the deletes of earlier
+/// attempts are durable too. After an error or a cancellation, repeat it: the repetition deletes
+/// the rest, and also what was written since.
 ///
 /// The deletion needs the rights to read and to write. Unless [`r`](Self::r) is set, it reads
 /// enough replicas to see every write that was acknowledged at the default w. With several regions,
