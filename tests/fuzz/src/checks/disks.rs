@@ -93,6 +93,7 @@ fn use_everything(cluster: &mut StepCluster, node: NodeId, sequence: u64) {
         start: Start::Snapshot,
         covers: Default::default(),
         r: 1,
+        durability: wire::Durability::Wal,
         keep_ms: 60_000,
         wait_until: None,
         patience: Duration::from_secs(1),

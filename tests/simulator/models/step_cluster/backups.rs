@@ -36,6 +36,7 @@ fn page(
         start,
         covers: covers.clone(),
         r: 1,
+        durability: wire::Durability::Wal,
         keep_ms: 3_600_000,
         wait_until: None,
         patience: Duration::from_secs(1),

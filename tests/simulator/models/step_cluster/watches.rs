@@ -21,6 +21,7 @@ use ring::change::Phase;
 use ring::{BucketId, NodeId};
 use simulator::step_cluster::{StepCluster, put};
 use store::Engine;
+use wire::Durability;
 
 /// A consumer of the bucket of all keys. Its copy has the number of versions of each row.
 struct Watcher {
@@ -28,6 +29,7 @@ struct Watcher {
     rows: Bounds,
     shape: Shape,
     r: u8,
+    durability: Durability,
     needs_current_owner: bool,
     keep_ms: u64,
     copy: BTreeMap<RowKey, usize>,
@@ -40,6 +42,7 @@ impl Watcher {
             rows: (Vec::new(), vec![u8::MAX]),
             shape: Shape::Row(Leaf::Value),
             r: 2,
+            durability: Durability::Wal,
             needs_current_owner: false,
             keep_ms: 3_600_000,
             copy: BTreeMap::new(),
@@ -57,6 +60,7 @@ impl Watcher {
             start: self.start.clone(),
             covers: Default::default(),
             r: self.r,
+            durability: self.durability,
             needs_current_owner: self.needs_current_owner,
             keep_ms: self.keep_ms,
             wait_until: wait.map(|wait| cluster.now().time.after(wait)),
@@ -124,6 +128,31 @@ fn watched(watcher: Watcher) -> (StepCluster, [NodeId; 3], Watcher) {
     assert_eq!(watcher.follow(&mut cluster, nodes[0]), Ok(0));
     cluster.advance(3);
     (cluster, nodes, watcher)
+}
+
+#[test]
+fn a_watch_of_a_synced_bucket_shows_only_what_r_owners_have_synced() {
+    for resumed in [[0, 1], [1, 2]] {
+        assert_catches(Mutant::WatchShowsUnsynced, || {
+            let (mut cluster, nodes, mut watcher) = watched(Watcher {
+                durability: Durability::Synced,
+                ..Watcher::new()
+            });
+            nodes.iter().for_each(|&node| cluster.stall_disk(node));
+            cluster.put(nodes[0], "k").unwrap();
+            let ticket = watcher.send(&mut cluster, nodes[0], None);
+            for owner in resumed {
+                cluster.advance_in_steps(2, 100);
+                if cluster.polled(ticket).is_some() {
+                    return false;
+                }
+                cluster.resume_disk(nodes[owner]);
+            }
+            cluster.advance_in_steps(1, 1);
+            let answer = cluster.polled(ticket).unwrap().unwrap();
+            watcher.take(answer) == Ok(true) && watcher.copy.len() == 1
+        });
+    }
 }
 
 fn alone() -> Watcher {

@@ -12,6 +12,7 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Dot, Row};
 use ring::{BucketId, VnodeId};
+use wire::Durability;
 
 /// A watcher's request for the keys that have changed since its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +28,8 @@ pub struct Poll {
     pub covers: DotSet,
     /// How many owners must hold the returned data.
     pub r: u8,
+    /// How durably they must hold it.
+    pub durability: Durability,
     /// Whether an owner that may lack acknowledged writes must refuse. A backup uses `covers`.
     pub needs_current_owner: bool,
     /// For how long the journal must keep the changes that follow, in milliseconds.

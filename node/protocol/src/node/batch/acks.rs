@@ -19,6 +19,8 @@ pub(crate) enum Ack {
     Relay(NodeId, u64),
     /// Rights that were added to a bounded counter may have become free to spend.
     Rights,
+    /// The local copy of what the pages of watches show counts.
+    Pages,
 }
 
 impl Batch<'_> {

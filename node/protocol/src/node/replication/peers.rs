@@ -14,6 +14,7 @@ use crate::node::replication::relay::Forwarded;
 use crate::node::replication::run_size::RunSize;
 use common::time::Time;
 use ring::{NodeId, VnodeId};
+use wire::Durability;
 
 /// The nodes that share a vnode with this node, and the calls in flight.
 #[derive(Debug)]
@@ -360,7 +361,7 @@ pub(crate) enum Purpose {
     /// To run the consensus protocol for a vnode's strong keys.
     Strong(VnodeId, StrongPurpose),
     /// To make an owner confirm the events that polls of this vnode would show.
-    Confirm(VnodeId),
+    Confirm(VnodeId, Durability),
     /// To query an owner's clock, for the poll with this ticket.
     ClockQuery(u64),
     /// To copy entries of a journal.
@@ -416,7 +417,7 @@ impl Purpose {
             | Self::Scrub(_)
             | Self::Hint(_)
             | Self::Strong(..)
-            | Self::Confirm(_)
+            | Self::Confirm(..)
             | Self::ClockQuery(_)
             | Self::Survey(..)
             | Self::Turn(_)

@@ -43,9 +43,9 @@ impl VnodeManager {
             let forwarded = &mut self.peers.forwarded;
             forwarded.handle_reply((to, asked), from, reply.as_ref(), &self.vnodes, batch);
             return Ok(());
-        } else if let Purpose::Confirm(id) = call.purpose {
+        } else if let Purpose::Confirm(id, durability) = call.purpose {
             self.watches()
-                .handle_confirmation(id, from, reply.as_ref(), batch);
+                .handle_confirmation((id, durability), from, reply.as_ref(), batch);
             return Ok(());
         } else if let Purpose::ClockQuery(ticket) = call.purpose {
             self.watches().handle_clock(ticket, reply);
@@ -110,7 +110,7 @@ impl VnodeManager {
                 | Purpose::Hint(_)
                 | Purpose::Scrub(_)
                 | Purpose::Strong(..)
-                | Purpose::Confirm(_)
+                | Purpose::Confirm(..)
                 | Purpose::ClockQuery(_)
                 | Purpose::Survey(..)
                 | Purpose::Turn(_)
@@ -174,7 +174,7 @@ impl VnodeManager {
             | Purpose::Grant(..)
             | Purpose::Sync(_)
             | Purpose::Strong(..)
-            | Purpose::Confirm(_)
+            | Purpose::Confirm(..)
             | Purpose::ClockQuery(_)
             | Purpose::Survey(..)
             | Purpose::Turn(_)

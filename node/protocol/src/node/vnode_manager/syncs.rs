@@ -214,6 +214,10 @@ impl VnodeManager {
                 let forwarded = &mut self.peers.forwarded;
                 forwarded.handle_sync((to, call), stored_by, &self.vnodes)
             }
+            Ack::Pages => {
+                self.watches.handle_sync();
+                None
+            }
             Ack::Rights => {
                 self.rights_queue.handle_sync(waiting.vnode);
                 None

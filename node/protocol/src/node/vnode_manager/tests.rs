@@ -201,6 +201,7 @@ impl Node {
             start: Start::Now,
             covers: DotSet::default(),
             r: 1,
+            durability: Durability::Wal,
             needs_current_owner: false,
             keep_ms: 600_000,
             wait_until: None,

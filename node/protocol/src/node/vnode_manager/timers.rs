@@ -54,9 +54,9 @@ impl VnodeManager {
                     &self.vnodes,
                     batch,
                 );
-            } else if let Purpose::Confirm(id) = call.purpose {
+            } else if let Purpose::Confirm(id, durability) = call.purpose {
                 self.watches()
-                    .handle_confirmation(id, call.peer, None, batch);
+                    .handle_confirmation((id, durability), call.peer, None, batch);
             } else if let Purpose::Journal(asked) = call.purpose {
                 self.watches().handle_copy(call.peer, &asked, None, batch);
             }

@@ -1,8 +1,10 @@
-//! Holds a page back until `r` owners have all events that the page shows. Otherwise the loss of
-//! one node could leave a cursor that no owner can continue.
+//! Holds a page back until `r` owners have all events that the page shows, as durably as its bucket
+//! asks. Otherwise the loss of one node could leave a cursor that no owner can continue, and a
+//! power failure could undo a write that a watcher has acted on.
 //!
-//! The pages of a vnode share their calls: each owner is asked about the whole clock, with one call
-//! in flight. An owner pulls any missing events before replying. Only owners in this region count.
+//! The pages of a vnode with the same durability share their calls: each owner is asked about the
+//! whole clock, with one call in flight. An owner pulls any missing events before replying. Only
+//! owners in this region count.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use std::time::Duration;
 use super::WatchHandler;
 use crate::base::messages::{Again, ChangePage, PeerReply, PeerRequest, Poll, PollAnswer, Refusal};
 use crate::mutants::mutant;
-use crate::node::batch::Batch;
+use crate::node::batch::{Ack, Batch};
 use crate::node::replication::{Peers, Purpose};
 use crate::vnode::core::Vnode;
 use crate::vnode::owners::PeerView;
@@ -22,13 +24,16 @@ use wire::Durability;
 /// The pages that wait for other owners.
 #[derive(Debug, Default)]
 pub(super) struct Unconfirmed {
-    by_vnode: BTreeMap<VnodeId, Round>,
+    rounds: BTreeMap<RoundId, Round>,
     bytes: usize,
     /// When to recheck all pages, and to retry the owners that have refused.
     next_look: Option<Time>,
 }
 
-/// The waiting pages of one vnode, and the confirmations received for these pages.
+/// A vnode, and how durable the events of its pages must be.
+type RoundId = (VnodeId, Durability);
+
+/// The waiting pages with one [`RoundId`], and the confirmations received for these pages.
 #[derive(Debug, Default)]
 struct Round {
     pages: Vec<Held>,
@@ -62,11 +67,16 @@ impl Unconfirmed {
         self.next_look
     }
 
+    /// Makes the next batch check all pages.
+    pub(super) fn hurry(&mut self) {
+        self.next_look = self.next_look.map(|_| Time::default());
+    }
+
     /// Drops all pages, and returns their tickets.
     pub(super) fn take_all(&mut self) -> Vec<u64> {
         self.bytes = 0;
         let pages = self
-            .by_vnode
+            .rounds
             .values_mut()
             .flat_map(|round| round.pages.drain(..));
         pages.map(|held| held.ticket).collect()
@@ -76,7 +86,7 @@ impl Unconfirmed {
 impl Round {
     /// Returns how many owners hold a page's events, including this node, and how many are
     /// required.
-    fn count(&self, held: &Held, vnode: &Vnode) -> (usize, usize) {
+    fn count(&self, held: &Held, vnode: &Vnode, durability: Durability) -> (usize, usize) {
         mutant!(ShownUnconfirmed => return (1, 1));
         let shown = &held.page.position.shown;
         let holders = neighbours(vnode).filter(|(node, view)| {
@@ -84,13 +94,19 @@ impl Round {
             view.durable().dots().covers(shown) || self.owners.get(node).is_some_and(has_confirmed)
         });
         (
-            1 + holders.count(),
+            usize::from(holds_here(vnode, shown, durability)) + holders.count(),
             usize::from(held.r).min(1 + neighbours(vnode).count()),
         )
     }
 
     /// Asks each owner in this region to confirm the events not known to be durable there.
-    fn ask(&mut self, vnode: &Vnode, peers: &mut Peers, batch: &mut Batch<'_>) {
+    fn ask(
+        &mut self,
+        vnode: &Vnode,
+        durability: Durability,
+        peers: &mut Peers,
+        batch: &mut Batch<'_>,
+    ) {
         let id = vnode.id();
         let clock = vnode.clock().dots();
         for (node, view) in neighbours(vnode) {
@@ -104,11 +120,16 @@ impl Round {
                 owner.asked = Some(clock.clone());
                 let again = Again {
                     vnode: id,
-                    durability: Durability::Wal,
+                    durability,
                     dots,
                     need: None,
                 };
-                peers.call(node, Purpose::Confirm(id), PeerRequest::Again(again), batch);
+                peers.call(
+                    node,
+                    Purpose::Confirm(id, durability),
+                    PeerRequest::Again(again),
+                    batch,
+                );
             }
         }
     }
@@ -126,11 +147,16 @@ impl WatchHandler<'_> {
         if self.replication.vnodes.conditions.room.takes_writes() {
             batch.barrier = batch.barrier.max(Durability::Wal);
         }
+        let id = (poll.vnode, durability_of(poll));
+        let vnode = self.replication.vnodes.get(&poll.vnode);
+        if vnode.is_some_and(|vnode| !holds_here(vnode, &page.position.shown, id.1)) {
+            batch.acks.push((poll.vnode, Ack::Pages));
+        }
         let unconfirmed = &mut self.watches.unconfirmed;
         let r = poll.r;
         let until = batch.now.time.after(poll.patience);
         unconfirmed.bytes += page.bytes;
-        let round = unconfirmed.by_vnode.entry(poll.vnode).or_default();
+        let round = unconfirmed.rounds.entry(id).or_default();
         round.pages.push(Held {
             ticket,
             page,
@@ -140,19 +166,19 @@ impl WatchHandler<'_> {
         // Thousands of polls of one key may wake together, and `advance` visits every page. So
         // later pages wait for the next reply or timer.
         if round.pages.len() == 1 {
-            self.advance(poll.vnode, batch);
+            self.advance(id, batch);
         }
     }
 
     /// Handles the end of a call that asked an owner to confirm.
     pub(crate) fn handle_confirmation(
         &mut self,
-        id: VnodeId,
+        id: RoundId,
         from: NodeId,
         reply: Option<&PeerReply>,
         batch: &mut Batch<'_>,
     ) {
-        let round = self.watches.unconfirmed.by_vnode.get_mut(&id);
+        let round = self.watches.unconfirmed.rounds.get_mut(&id);
         let Some(owner) = round.and_then(|round| round.owners.get_mut(&from)) else {
             return;
         };
@@ -179,25 +205,29 @@ impl WatchHandler<'_> {
             return;
         }
         let owners = unconfirmed
-            .by_vnode
+            .rounds
             .values_mut()
             .flat_map(|round| round.owners.values_mut());
         owners.for_each(|owner| owner.has_refused = false);
-        for id in unconfirmed.by_vnode.keys().copied().collect::<Vec<_>>() {
+        for id in unconfirmed.rounds.keys().copied().collect::<Vec<_>>() {
             self.advance(id, batch);
         }
     }
 
     /// Answers a vnode's confirmed or overdue polls, and requests confirmations for the rest.
-    fn advance(&mut self, id: VnodeId, batch: &mut Batch<'_>) {
-        let Some(mut round) = self.watches.unconfirmed.by_vnode.remove(&id) else {
+    fn advance(&mut self, round_id: RoundId, batch: &mut Batch<'_>) {
+        let (id, durability) = round_id;
+        let Some(mut round) = self.watches.unconfirmed.rounds.remove(&round_id) else {
             return;
         };
         for held in std::mem::take(&mut round.pages) {
             let ticket = held.ticket;
             let bytes = held.page.bytes;
             let vnodes = &self.replication.vnodes;
-            let result = match vnodes.get(&id).map(|vnode| round.count(&held, vnode)) {
+            let result = match vnodes
+                .get(&id)
+                .map(|vnode| round.count(&held, vnode, durability))
+            {
                 None => Err(vnodes.refusal(id)),
                 Some((holding, required)) if holding >= required => Ok(PollAnswer::Page(held.page)),
                 Some((holding, required)) if held.until <= batch.now.time => {
@@ -222,15 +252,26 @@ impl WatchHandler<'_> {
             .get(&id)
             .filter(|_| !round.pages.is_empty())
         {
-            round.ask(vnode, self.replication.peers, batch);
+            round.ask(vnode, durability, self.replication.peers, batch);
             unconfirmed
                 .next_look
                 .get_or_insert_with(|| batch.now.time.after(LOOK_EVERY));
         }
         if !round.pages.is_empty() || round.owners.values().any(|owner| owner.asked.is_some()) {
-            unconfirmed.by_vnode.insert(id, round);
+            unconfirmed.rounds.insert(round_id, round);
         }
     }
+}
+
+fn durability_of(poll: &Poll) -> Durability {
+    mutant!(WatchShowsUnsynced => return Durability::Wal);
+    poll.durability
+}
+
+/// Returns true if this node's own copy of the `shown` events counts. The batch that sends a page
+/// raises the barrier for anything short of a sync.
+fn holds_here(vnode: &Vnode, shown: &DotSet, durability: Durability) -> bool {
+    durability < Durability::Synced || vnode.owners().durable().dots().covers(shown)
 }
 
 fn neighbours(vnode: &Vnode) -> impl Iterator<Item = (NodeId, &PeerView)> {

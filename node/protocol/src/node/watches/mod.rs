@@ -67,6 +67,11 @@ impl Watches {
         times.into_iter().flatten().min()
     }
 
+    /// Notes that a sync has ended, which may confirm pages.
+    pub(crate) fn handle_sync(&mut self) {
+        self.unconfirmed.hurry();
+    }
+
     /// Returns how many polls wait for a change.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.len()

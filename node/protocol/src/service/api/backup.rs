@@ -32,7 +32,8 @@ use crdt::kinds::Leaf;
 use ring::{ReplicaCount, VnodeId};
 use wire::{
     BackupBucket, BackupChange, BackupEntry, BackupPage, BackupRead, BackupRequest, BackupResponse,
-    BucketSetting, Content, Edit, Failure, Kind, Mutation, Response, Role, Siblings, WatchStart,
+    BucketSetting, Content, Durability, Edit, Failure, Kind, Mutation, Response, Role, Siblings,
+    WatchStart,
 };
 
 impl ClientApi {
@@ -94,6 +95,7 @@ impl ClientApi {
             covers,
             // If what a page shows is lost, no owner continues its cursor, and a scan corrects it.
             r: 1,
+            durability: Durability::Wal,
             keep_ms: read.keep_ms,
             wait_until: None,
             patience: deadline.since(now.time),

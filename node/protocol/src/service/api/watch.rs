@@ -21,7 +21,7 @@ use crdt::dots::DotSet;
 use crdt::kinds::rules::RowLayout;
 use ring::{BucketId, VnodeId};
 use wire::{
-    Failure, MAX_KEEP_MS, MAX_KEY, MAX_WAIT_MS, MIN_KEEP_MS, Response, Role, WatchPage,
+    Durability, Failure, MAX_KEEP_MS, MAX_KEY, MAX_WAIT_MS, MIN_KEEP_MS, Response, Role, WatchPage,
     WatchRequest, WatchResponse, WatchScope, WatchStart,
 };
 
@@ -67,6 +67,7 @@ impl ClientApi {
             start,
             covers: DotSet::default(),
             r,
+            durability: bucket.life.defaults.durability().max(Durability::Wal),
             needs_current_owner: r > 1,
             keep_ms: watch.keep_ms,
             wait_until: (!wait.is_zero()).then(|| now.time.after(wait)),
