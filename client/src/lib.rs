@@ -179,9 +179,9 @@
 //! and lists all of them ([`Error::tried`]). If a failed attempt may have been applied, the client
 //! waits 50 ms before it sends that write to another owner.
 //!
-//! A write that returns its value or has a condition needs one coordinator. It also asks a first
-//! owner that other calls avoid, and is not throttled. After `Overloaded` it asks the same node
-//! again for its [grace](Profile::grace), and after a refusal for a quota until its deadline.
+//! A write that returns its value or has a condition is cheapest at the first owner. It also asks
+//! a first owner that other calls avoid, and is not throttled. After `Overloaded` it asks the same
+//! node again for a second, and after a refusal for a quota until its deadline.
 //!
 //! The client *hedges* operations: it asks a second owner before the first has answered, and uses
 //! the first answer. A write has the same operation id at both nodes, so it counts once.
@@ -189,13 +189,11 @@
 //! - When a call has heard nothing for 20 ms, the client pings its node. A node that sends no
 //!   packet for another 30 ms, or for four round trips, is *silent*. Its calls, its queue and the
 //!   polls of watches then move to an owner that answers, for free.
-//! - A write that returns its value or has a condition first gives a silent node a
-//!   [grace](Profile::grace), unless that has stopped, or its port refuses the next owner too.
 //! - A read is also hedged when it takes longer than 19 of 20 reads. At most one in twenty reads
 //!   is. A node that leaves a request unanswered for three times that long is asked after the
 //!   others until it answers, also for writes.
 //! - A write is also hedged if its node runs, but has answered no request for three times as long
-//!   as writes usually take, and at least for 50 ms and the grace. The retry budget pays for it.
+//!   as writes usually take, and at least for 50 ms. The retry budget pays for it.
 //!
 //! With [`Profile::max_retries`] set to 0 there are no hedges.
 //!

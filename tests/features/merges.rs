@@ -119,7 +119,7 @@ async fn a_checkout_removes_no_item_that_it_has_not_seen() -> anyhow::Result<()>
             .clear()
             .context(read.context())
             .tried_before(std::time::Duration::from_secs(1));
-        ensure!(retried.await.unwrap_err().outcome() == Outcome::MaybeApplied);
+        ensure!(retried.await.unwrap_err().outcome() == Outcome::NotApplied);
 
         let read = cart.read().await?;
         add("bread", 5).await?;

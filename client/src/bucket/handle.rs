@@ -86,8 +86,8 @@ impl Bucket {
     /// to finish. In a batch, or with a context or a condition, such a delete fails with
     /// `TooLarge`.
     ///
-    /// Like a conditional write, the delete of a map gives a silent or overloaded first owner its
-    /// [grace](crate::Profile::grace), so that no concurrent update leaves fields behind.
+    /// A majority chooses the delete of a map like a conditional write, so that no concurrent
+    /// update leaves fields behind.
     pub fn delete(&self, key: impl Into<Key>) -> Write<Plain> {
         let mut draft = Draft::new(vec![Edit::of_key(Kind::Value, Mutation::Delete)]);
         draft.is_of_any_kind = true;

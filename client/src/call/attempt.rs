@@ -124,9 +124,9 @@ impl ClientCore {
             Ok(connection)
         };
         let given_up = async {
-            match timing.grace {
-                Some(grace) => self.until_given_up(node, before, grace).await,
-                None => std::future::pending().await,
+            match timing.has_choice {
+                true => self.until_silent(node, before).await,
+                false => std::future::pending().await,
             }
         };
         let connection = tokio::select! {

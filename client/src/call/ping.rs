@@ -1,4 +1,4 @@
-//! Sends the pings and knocks that [`Liveness`] asks for, and lets calls wait for its verdicts.
+//! Sends the pings that [`Liveness`] asks for, and lets calls wait for its verdicts.
 
 use std::future::pending;
 use std::pin::pin;
@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::ClientCore;
-use super::connections::{ANSWER_TIMEOUT, Connections, fetch, fetch_within};
+use super::connections::{ANSWER_TIMEOUT, Connections, fetch};
 use ring::NodeId;
 use transport::Connection;
-use wire::call::{Cause, Knock, Liveness, Ranking, SilenceTimer};
-use wire::{Request, Response};
+use wire::Request;
+use wire::call::{Cause, Liveness, Ranking, SilenceTimer};
 
 impl ClientCore {
     /// Runs a step of the machines, and then sends their pings and tells waiting calls their news.
@@ -29,16 +29,11 @@ impl ClientCore {
         let mut ranking = self.ranking();
         let result = step(&mut ranking);
         let pings = Vec::from_iter(std::iter::from_fn(|| ranking.liveness.poll_ping()));
-        let knocks = Vec::from_iter(std::iter::from_fn(|| ranking.liveness.poll_knock()));
         let has_news = ranking.liveness.take_news();
         drop(ranking);
         for node in pings {
             let ping = Arc::clone(self).ping(Arc::clone(connections), node);
             self.runtime.spawn(ping);
-        }
-        for knock in knocks {
-            let knock = Arc::clone(self).knock(Arc::clone(connections), knock);
-            self.runtime.spawn(knock);
         }
         if has_news {
             self.news.send_replace(());
@@ -59,15 +54,9 @@ impl ClientCore {
         }
     }
 
-    /// Waits until a node for which something has waited since `begun` is gone, or has been silent
-    /// for `grace`.
-    pub(super) async fn until_given_up(
-        self: &Arc<Self>,
-        node: NodeId,
-        begun: Duration,
-        grace: Duration,
-    ) {
-        let mut timer = SilenceTimer::new(begun, grace);
+    /// Waits until a node for which something has waited since `begun` is silent.
+    pub(super) async fn until_silent(self: &Arc<Self>, node: NodeId, begun: Duration) {
+        let mut timer = SilenceTimer::new(begun, Duration::ZERO);
         let mut news = self.news.subscribe();
         loop {
             let now = self.clock.now();
@@ -119,30 +108,15 @@ impl ClientCore {
         }
     }
 
-    /// The task that asks a witness to knock at a node. After a failure, the next refusal of the
-    /// node's port leads to another one.
-    async fn knock(self: Arc<Self>, connections: Arc<Connections>, Knock { node, witness }: Knock) {
-        let map = self.map();
-        let Ok(connection) = connections.connection(&map, witness, ANSWER_TIMEOUT).await else {
-            return;
-        };
-        let request = Request::Knock { node: node.0 };
-        let Ok(Response::Knocked(result)) = fetch(&connection, &request).await else {
-            return;
-        };
-        let now = self.clock.now();
-        self.drive(|ranking| ranking.liveness.handle_knock(now, node, result));
-    }
-
     async fn answers_ping(&self, connections: &Arc<Connections>, node: NodeId) -> bool {
-        // A failed ping makes all calls avoid the node, which must not cut a grace short.
-        let longest = self.profile.grace.saturating_add(ANSWER_TIMEOUT / 2);
-        let longest = longest.max(ANSWER_TIMEOUT);
-        let Ok(connection) = connections.connection(&self.map(), node, longest).await else {
+        let Ok(connection) = connections
+            .connection(&self.map(), node, ANSWER_TIMEOUT)
+            .await
+        else {
             return false;
         };
         // Nodes answer this request from memory.
-        match fetch_within(&connection, &Request::Forming, longest).await {
+        match fetch(&connection, &Request::Forming).await {
             Ok(_) => true,
             Err(error) => matches!(error.cause, Cause::Failed(_) | Cause::Unreadable),
         }

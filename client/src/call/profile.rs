@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use wire::call::DEFAULT_GRACE;
 use wire::{Durability, Scope};
 
 /// The defaults for all operations of a client. The options of an operation override them, and they
@@ -13,7 +12,6 @@ pub struct Profile {
     pub(super) timeout: Duration,
     pub(super) queue_timeout: Option<Duration>,
     pub(super) max_retries: u32,
-    pub(super) grace: Duration,
     r: Option<u8>,
     w: Option<u8>,
     pub(crate) scope: Scope,
@@ -22,14 +20,13 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Returns the defaults: a timeout of 5 seconds, at most 10 retries, a grace of a second, and
+    /// Returns the defaults: a timeout of 5 seconds, at most 10 retries, and
     /// the buckets' own r, w and durability.
     pub fn new() -> Self {
         Self {
             timeout: Duration::from_secs(5),
             queue_timeout: None,
             max_retries: 10,
-            grace: DEFAULT_GRACE,
             r: None,
             w: None,
             scope: Scope::Local,
@@ -61,31 +58,6 @@ impl Profile {
     /// failed connection attempt.
     pub fn max_retries(mut self, max_retries: u32) -> Self {
         self.max_retries = max_retries;
-        self
-    }
-
-    /// Sets how long a write that needs one coordinator waits for an owner that hangs or is
-    /// overloaded, before it goes to the next owner. Such a write returns its value, or has a
-    /// condition.
-    ///
-    /// If the owner was only paused or busy for longer than this, two writers can both pass a
-    /// condition, or get the same count. A grace counts only up to a third of the
-    /// [`timeout`](Self::timeout).
-    ///
-    /// | the first owner | the write |
-    /// |---|---|
-    /// | is behind by writes in transit, such as a large batch | stays |
-    /// | refuses the client for its quota | stays until its timeout |
-    /// | is overloaded | leaves after the grace, counted from the write's first refusal |
-    /// | hangs, has lost power, or is cut off | leaves after the grace, counted from its silence |
-    /// | was killed | leaves once the node's port has refused the client and the next owner |
-    /// | was stopped, is starting or catching up, or has a full or failed disk | leaves at once |
-    ///
-    /// A node that lags behind the other owners gets no grace. Neither does a node that the client
-    /// cannot connect to, or that the cluster considered down when the client started. Blind puts,
-    /// strong keys and leases need no grace.
-    pub fn grace(mut self, grace: Duration) -> Self {
-        self.grace = grace;
         self
     }
 

@@ -132,7 +132,7 @@ impl CallProgress {
             tried: log.attempts,
         })
         .with_attempt_outcome(report.outcome)
-        .with_doubtful_nodes(call.doubtful_nodes())
+        .with_finality(report.is_final)
     }
 }
 

@@ -65,6 +65,8 @@ impl ClientCore {
                 }
                 Err(mut error) => {
                     let (report, fraction) = (&mut error.report, clock::random_fraction());
+                    // Each region has its own winner, and another may have an attempt.
+                    report.is_final &= !self.place.fails_over;
                     let decision = call.handle_failure(
                         now,
                         report,
@@ -147,7 +149,7 @@ impl ClientCore {
                 tokio::select! {
                     biased;
                     _ = attempt.result => {}
-                    () = client.until_given_up(attempt.node, attempt.begun, Duration::ZERO) => {}
+                    () = client.until_silent(attempt.node, attempt.begun) => {}
                 }
             });
         }

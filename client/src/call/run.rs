@@ -25,7 +25,6 @@ pub(crate) struct CallOptions {
     /// `None` for the client's default.
     pub(crate) timeout: Option<Duration>,
     /// `None` for the client's default.
-    pub(crate) grace: Option<Duration>,
     pub(crate) operation: Option<OperationId>,
 }
 
@@ -71,7 +70,6 @@ impl CallOptions {
             route,
             access: Access::Read,
             timeout,
-            grace: None,
             operation: None,
         }
     }
@@ -230,7 +228,6 @@ impl ClientCore {
             access: options.access,
             timeout: options.timeout.unwrap_or(self.profile.timeout),
             max_retries: self.profile.max_retries,
-            grace: options.grace.unwrap_or(self.profile.grace),
             // Nodes delay background work on purpose, so a hedge would only double it.
             may_hedge: matches!(options.route, Route::Owners) && !self.is_background(),
             is_large: is_large(request),
@@ -282,13 +279,14 @@ impl ClientCore {
             (Route::Owners, None) | (Route::Any, _) => all_nodes(&map),
         };
         let (now, ranking) = (self.clock.now(), self.ranking());
-        let grace = options.grace.unwrap_or(self.profile.grace);
-        ranking.order_for(now, request, grace, &near, &mut nodes);
+        ranking.order_for(now, request, &near, &mut nodes);
         if self.place.fails_over && matches!(route, Route::Owners) {
             // A read in another region may miss a write, so a short silence is not enough.
             let is_healthy = |&node: &NodeId| {
                 !ranking.is_avoided(node)
-                    && !ranking.liveness.is_given_up(now, node, self.profile.grace)
+                    && !ranking
+                        .liveness
+                        .is_given_up(now, node, wire::call::PATIENCE)
             };
             nodes.splice(..0, failover_nodes(&map, request, is_healthy));
         }

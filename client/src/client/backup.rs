@@ -93,7 +93,6 @@ impl Client {
             access: Access::Write,
             timeout: Some(Duration::from_millis(load.first.timeout_ms.into()))
                 .filter(|timeout| !timeout.is_zero()),
-            grace: None,
             operation: Some(load.first.operation),
         };
         let reply = self.core.call(options, Request::Load(load)).await?;

@@ -296,7 +296,6 @@ impl IntoFuture for NewBucket {
                 route: Route::Any,
                 access: Access::Write,
                 timeout,
-                grace: None,
                 operation: None,
             };
             let request = if is_strong {

@@ -108,7 +108,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the defaults for all operations. The profile replaces any timeout, grace or scope that
+    /// Sets the defaults for all operations. The profile replaces any timeout or scope that
     /// the URL or an earlier call has set.
     pub fn default_profile(mut self, profile: Profile) -> Self {
         self.profile = profile;
@@ -118,12 +118,6 @@ impl ClientBuilder {
     /// Sets how long an operation may take by default, all attempts together.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.profile = self.profile.timeout(timeout);
-        self
-    }
-
-    /// Sets the [grace](Profile::grace) for an owner that hangs.
-    pub fn grace(mut self, grace: Duration) -> Self {
-        self.profile = self.profile.grace(grace);
         self
     }
 

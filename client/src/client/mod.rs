@@ -61,7 +61,7 @@ impl Client {
     /// Connects to the cluster that a URL names:
     /// `starling://host:port,host:port/?ca=FILE&cert=FILE&key=FILE`. The default port is 7401. The
     /// parameters `timeout` (such as `800ms`; or `timeout_ms=800`), `app`, `region`, `zone` and
-    /// `failover` are optional, and so is [`grace`](crate::Profile::grace).
+    /// `failover` are optional.
     /// Special characters are escaped with `%`.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   starling://host:port,host:port/?ca=FILE&cert=FILE&key=FILE&timeout=800ms&app=NAME
-//!       &region=REGION&zone=ZONE&failover=true&grace=1s
+//!       &region=REGION&zone=ZONE&failover=true
 //! ```
 //!
 //! White space around the URL is ignored, because a URL from a file usually ends with a line break.
@@ -59,11 +59,6 @@ pub(super) fn parse(url: &str) -> Result<ClientBuilder, Error> {
             "timeout" => {
                 let timeout = parse_duration(&value).map_err(|error| bad(&error.to_string()))?;
                 builder = builder.timeout(timeout);
-            }
-            "grace" => {
-                let grace =
-                    parse_duration(&value).map_err(|error| bad(&format!("its grace {error}")))?;
-                builder = builder.grace(grace);
             }
             other => return Err(bad(&format!("it has an unknown parameter, {other:?}"))),
         }
@@ -137,15 +132,13 @@ mod tests {
 
     #[test]
     fn a_url_sets_nodes_certificates_timeout_and_name() {
-        let url = "starling://h1:7401,h2/?ca=a%20b/ca.pem&cert=c&key=k&timeout_ms=800&app=shop\
-                   &grace=300ms";
+        let url = "starling://h1:7401,h2/?ca=a%20b/ca.pem&cert=c&key=k&timeout_ms=800&app=shop";
         let shown = format!("{:?}", parse(url).unwrap());
         for part in [
             "\"h1:7401\"",
             "\"h2:7401\"",
             "a b/ca.pem",
             "800ms",
-            "grace: 300ms",
             "\"shop\"",
         ] {
             assert!(shown.contains(part), "{part} in {shown}");

@@ -37,8 +37,8 @@ struct Extras {
     is_client_closed: bool,
     /// The outcome of the attempt that the message describes.
     attempt_outcome: Option<Outcome>,
-    /// The nodes that may have applied the write. `None` if the error has not ended a call.
-    doubtful_nodes: Option<Vec<NodeId>>,
+    /// The refusal holds for the attempts of earlier calls too.
+    is_final: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -106,15 +106,14 @@ impl Error {
         self
     }
 
-    pub(crate) fn with_doubtful_nodes(mut self, nodes: &[NodeId]) -> Self {
-        self.extras.doubtful_nodes = Some(nodes.to_vec());
+    pub(crate) fn with_finality(mut self, is_final: bool) -> Self {
+        self.extras.is_final = is_final;
         self
     }
 
-    /// Returns the nodes at which the failed call may take effect, if they are known.
-    pub(crate) fn doubtful_nodes(&self) -> Option<&[NodeId]> {
-        let nodes = self.extras.doubtful_nodes.as_deref();
-        nodes.or_else(|| (self.outcome() == Outcome::NotApplied).then_some(&[]))
+    /// Returns whether no attempt of the write has been applied or ever will be, in any call.
+    pub(crate) fn is_final(&self) -> bool {
+        self.extras.is_final
     }
 
     /// Returns the same error as one that concerns only the content of this key.

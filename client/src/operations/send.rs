@@ -57,7 +57,6 @@ pub(crate) struct WriteOptions {
     pub(crate) durability: Option<Durability>,
     pub(crate) returns_value: bool,
     pub(crate) timeout: Option<Duration>,
-    pub(crate) grace: Option<Duration>,
     pub(crate) ttl: Ttl,
     pub(crate) element_ttl: Option<Duration>,
     /// How long before this call the operation was first tried.
@@ -160,7 +159,6 @@ impl WriteOptions {
             durability: profile.default_durability(),
             returns_value: false,
             timeout: None,
-            grace: None,
             ttl: Ttl::Default,
             element_ttl: None,
             tried_before: Duration::ZERO,
@@ -197,7 +195,6 @@ pub(crate) async fn send(
         route: options.node.map_or(Route::Owners, Route::Node),
         access: Access::Write,
         timeout,
-        grace: options.grace,
         operation: Some(request.operation),
     };
     let reply = target.call(call_options, Request::Write(request)).await;

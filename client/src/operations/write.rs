@@ -111,10 +111,9 @@ impl<M> Write<M> {
     /// a context, only if the coordinator has nothing. Otherwise nothing is written, and the error
     /// is [`NotCurrent`](crate::ErrorKind::NotCurrent).
     ///
-    /// This is not compare-and-swap, which is impossible in a store that stays available during
-    /// network partitions: two such writes through different coordinators can both succeed and
-    /// leave siblings. But siblings become rare, because writers usually share a coordinator, which
-    /// detects the conflict.
+    /// Within a region and with majority quorums, a condition has one winner, whatever a node does.
+    /// In two regions, with `w(1)` or with `sloppy`, two such writes can both succeed and leave
+    /// siblings. So can a conditional write and a concurrent plain one.
     ///
     /// The condition does not notice a delete or an expiry. For that, use
     /// [`only_if_unchanged`](Self::only_if_unchanged).
@@ -168,22 +167,14 @@ impl<M> Write<M> {
     /// owners. A repeated increment returns its own number; other repeated writes may return a
     /// later state.
     ///
-    /// The state includes every write that was acknowledged before. While one owner coordinates a
-    /// counter, 40 concurrent increments return 1 to 40. Two coordinators may return the same
-    /// number to concurrent increments.
+    /// The state includes every write that was acknowledged before. Within a region and with
+    /// majority quorums, 40 concurrent increments return 1 to 40.
     ///
     /// A repeated increment gets its own number only if its first attempt also asked for the value.
-    /// That holds for a counter in a map too, unless the map has expired since. The map's other
+    /// That holds for a counter in a map too, even if the map is gone since. The map's other
     /// fields show their current state.
     pub fn return_value(mut self) -> Self {
         self.options.returns_value = true;
-        self
-    }
-
-    /// Overrides the [grace](crate::Profile::grace) of the client's profile. Pass zero if this
-    /// write [returns its value](Self::return_value) only for information.
-    pub fn grace(mut self, grace: Duration) -> Self {
-        self.options.grace = Some(grace);
         self
     }
 

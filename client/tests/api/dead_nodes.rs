@@ -10,10 +10,10 @@ use tokio::time::{advance, sleep, timeout};
 use crate::api::fake::{Action, FakeCluster, failed, read, written};
 use crate::api::relay::Relay;
 use starling::transport::CloseCode;
-use starling::wire::{FailureKind, KnockResult, Request, State};
+use starling::wire::{FailureKind, Request, Response, State};
 use starling::{Client, ErrorKind, Outcome, Plain, Write};
 
-/// Three nodes, and a young client that is connected to them and never runs out of time or grace.
+/// Three nodes, and a young client that is connected to them and never runs out of time.
 struct Scene {
     fake: FakeCluster,
     relays: Vec<Relay>,
@@ -44,7 +44,7 @@ impl Scene {
     async fn new(round_trip: Duration) -> Self {
         let mut fake = FakeCluster::start(3, |_, request| answer(request));
         let relays = fake.add_relays(round_trip);
-        let builder = fake.builder().timeout(HOUR).grace(HOUR);
+        let builder = fake.builder().timeout(HOUR);
         let client = builder.connect().await.expect("the fake nodes answer");
         let scene = Self {
             fake,
@@ -137,22 +137,6 @@ async fn calls_whose_connection_ends_need_no_budget() {
 }
 
 #[tokio::test]
-async fn a_refusing_port_ends_the_grace_if_the_next_owner_agrees() {
-    for (knock, is_gone) in [
-        (KnockResult::Refused, true),
-        (KnockResult::Answered, false),
-        (KnockResult::Unanswered, false),
-    ] {
-        let scene = Scene::new(Duration::ZERO).await;
-        let next = scene.client.owners("counters", scene.key_of("counters", 0))[1].node;
-        scene.fake.node(next).set_knock(knock);
-        scene.relays[0].kill();
-        let written = timeout(Duration::from_millis(400), scene.exact_write(0)).await;
-        assert_eq!(written.is_ok(), is_gone, "{knock:?}");
-    }
-}
-
-#[tokio::test]
 async fn refusals_of_other_calls_take_no_exact_write_from_its_first_owner() {
     for kind in [FailureKind::Overloaded, FailureKind::ShuttingDown] {
         let scene = Scene::new(Duration::ZERO).await;
@@ -182,42 +166,33 @@ async fn an_exact_write_outwaits_a_short_overload_of_its_first_owner() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_said_goodbye_gets_no_grace_but_another_close_is_no_goodbye() {
-    for code in [CloseCode::GOODBYE, CloseCode::SHUTDOWN] {
-        let scene = Scene::new(Duration::ZERO).await;
-        scene.fake.nodes[0].close(code).await;
-        sleep(Duration::from_millis(10)).await;
-        scene.relays[0].set_paused(true);
-        let written = timeout(Duration::from_millis(400), scene.exact_write(0)).await;
-        assert_eq!(written.is_ok(), code == CloseCode::GOODBYE);
-    }
-}
-
-#[tokio::test]
-async fn a_node_that_hangs_keeps_its_writes_during_the_grace() {
+async fn an_exact_write_leaves_a_node_that_hangs() {
     let scene = Scene::new(Duration::ZERO).await;
     scene.relays[0].set_paused(true);
-    let patient = tokio::spawn(scene.exact_write(0).into_future());
-    let hasty = promptly(scene.exact_write(0).grace(Duration::ZERO)).await;
-    assert_ne!(hasty.unwrap().node(), scene.fake.nodes[0].id);
-    sleep(Duration::from_millis(300)).await;
-    scene.relays[0].set_paused(false);
-    assert_eq!(
-        patient.await.unwrap().unwrap().node(),
-        scene.fake.nodes[0].id
-    );
+    let written = promptly(scene.exact_write(0)).await.unwrap();
+    assert_ne!(written.node(), scene.fake.nodes[0].id);
 }
 
 #[tokio::test]
-async fn a_conflict_beside_an_unanswered_attempt_may_be_applied() {
-    let scene = Scene::new(Duration::ZERO).await;
-    for node in &scene.fake.nodes {
-        node.respond(|_| failed(FailureKind::NotCurrent, Outcome::NotApplied));
+async fn a_conflict_beside_an_unanswered_attempt_is_in_doubt_unless_it_is_final() {
+    for (is_final, outcome) in [(false, Outcome::MaybeApplied), (true, Outcome::NotApplied)] {
+        let scene = Scene::new(Duration::ZERO).await;
+        for node in &scene.fake.nodes {
+            node.respond(move |_| {
+                let mut action = failed(FailureKind::NotCurrent, Outcome::NotApplied);
+                if let Action::Reply(Response::Failed(failure)) = &mut action {
+                    failure.is_final = is_final;
+                }
+                action
+            });
+        }
+        scene.relays[0].kill();
+        let error = promptly(scene.exact_write(0)).await.unwrap_err();
+        assert_eq!(
+            (error.kind(), error.outcome()),
+            (ErrorKind::NotCurrent, outcome)
+        );
     }
-    scene.relays[0].kill();
-    let error = promptly(scene.exact_write(0)).await.unwrap_err();
-    let expected = (ErrorKind::NotCurrent, Outcome::MaybeApplied);
-    assert_eq!((error.kind(), error.outcome()), expected);
 }
 
 #[tokio::test]

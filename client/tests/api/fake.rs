@@ -21,9 +21,9 @@ use starling::transport::{
     TrustRoots,
 };
 use starling::wire::{
-    Bucket, Durability, Failure, FailureCode, FailureKind, Forming, Kind, KnockResult, Markers,
-    MemberAddress, Mutation, Outcome, ReadResponse, Request, Response, Siblings, State, Topology,
-    WriteRequest, WriteResponse, decode, encode,
+    Bucket, Durability, Failure, FailureCode, FailureKind, Forming, Kind, Markers, MemberAddress,
+    Mutation, Outcome, ReadResponse, Request, Response, Siblings, State, Topology, WriteRequest,
+    WriteResponse, decode, encode,
 };
 use starling::{Client, ClientBuilder, Tls};
 
@@ -69,8 +69,6 @@ struct FakeState {
     pings: usize,
     /// The nodes that this one reports as unreachable.
     unreachable: Vec<u64>,
-    /// What this node finds when it knocks.
-    knock: KnockResult,
     /// The format that this node reports.
     format: u8,
 }
@@ -242,7 +240,6 @@ impl FakeNode {
             topology_requests: 0,
             pings: 0,
             unreachable: Vec::new(),
-            knock: KnockResult::Refused,
             format: 9,
         };
         let state = Arc::new(Mutex::new(state));
@@ -276,10 +273,6 @@ impl FakeNode {
     /// Sets the nodes that this one reports as unreachable.
     pub(crate) fn set_unreachable(&self, nodes: &[NodeId]) {
         self.lock().unreachable = nodes.iter().map(|node| node.0).collect();
-    }
-
-    pub(crate) fn set_knock(&self, result: KnockResult) {
-        self.lock().knock = result;
     }
 
     pub(crate) fn set_format(&self, format: u8) {
@@ -324,7 +317,6 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
             Action::Reply(Response::Topology(state.topology.clone()))
         }
         Request::Unreachable => Action::Reply(Response::Unreachable(state.unreachable.clone())),
-        Request::Knock { .. } => Action::Reply(Response::Knocked(state.knock)),
         // The client then reads each key alone, so a script needs to know only such reads.
         Request::ReadMany(many) => {
             Action::Reply(Response::ReadMany(vec![None; 1 + many.others.len()]))
@@ -461,5 +453,6 @@ pub(crate) fn failure(kind: FailureKind, outcome: Outcome) -> Failure {
         retry_after_ms: 0,
         code: None,
         key: None,
+        is_final: false,
     }
 }

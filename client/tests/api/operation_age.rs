@@ -26,6 +26,7 @@ fn refused_for_a_while(outcome: Outcome) -> Action {
         retry_after_ms: 60,
         code: None,
         key: None,
+        is_final: false,
     }))
 }
 

@@ -64,6 +64,7 @@ impl Failure {
             retry_after_ms: 0,
             code: Some(FailureCode::VALUE_EXPIRES),
             key: None,
+            is_final: false,
         }
     }
 }

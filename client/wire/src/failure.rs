@@ -24,6 +24,9 @@ pub struct Failure {
     /// The key at which a scan has failed, if the scan can continue behind that key.
     #[serde(default)]
     pub key: Option<Box<Key>>,
+    /// The refusal holds for every attempt of the write in this region, also for those in doubt.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_final: bool,
 }
 
 /// A machine-readable cause of a failure. Later versions add codes, so ignore an unknown code and

@@ -1,4 +1,4 @@
-//! A knock: one node finds out for a client whether another node still runs.
+//! A knock: one node finds out whether another still runs, for itself or for a client of 0.7.0.
 
 use serde::{Deserialize, Serialize};
 

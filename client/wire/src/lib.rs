@@ -54,6 +54,7 @@ mod markers;
 mod members;
 #[doc(hidden)]
 pub mod mutants;
+mod no_change;
 mod node_status;
 mod operation_id;
 mod read_many;
@@ -67,7 +68,6 @@ mod strong;
 pub mod trace;
 mod traffic;
 mod watch;
-mod withdrawal;
 
 pub use access::{
     AccessAudit, AccessChange, AccessCheck, AccessList, AccessRequest, BadPattern, BucketPattern,
@@ -118,6 +118,8 @@ pub use limits::{
 pub use list_end::EndSearch;
 pub use markers::Markers;
 pub use members::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Suspecting};
+#[doc(hidden)]
+pub use no_change::no_change;
 pub use node_status::{
     Formats, LimitedBucket, MemoryUsage, NodeStatus, Overdue, ProcessUsage, Reason, Refill, Vitals,
 };
@@ -146,5 +148,3 @@ pub use watch::{
     FollowerStep, KeyPart, MAX_KEEP_MS, MAX_WAIT_MS, MIN_KEEP_MS, PollFailure, ResetRule,
     WatchEvent, WatchFollower, WatchPage, WatchRequest, WatchResponse, WatchScope, WatchStart,
 };
-#[doc(hidden)]
-pub use withdrawal::{Withdrawal, WithdrawalStep, no_change};

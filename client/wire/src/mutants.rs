@@ -26,13 +26,9 @@ pub enum Mutant {
     FindExcludesTermOfBound,
     /// A call believes the answer of a first attempt without a record, beside its hedge.
     FirstAnswerBelieved,
-    /// A client gives a node its grace although the node's port refuses packets.
-    RefusedPortIgnored,
-    /// A client believes a refusal that no witness has confirmed.
-    RefusalUnwitnessed,
     /// A call leaves a silent node for one that it has not heard either.
     SubstituteUnheard,
-    /// A refused write counts as not applied, although another owner has an attempt of it.
+    /// A refusal that is not final counts for an attempt in doubt too.
     RefusalBelieved,
     /// A push takes an empty page for an empty list.
     EmptyPageEndsList,

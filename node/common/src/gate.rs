@@ -9,8 +9,7 @@
 //!
 //! Compare [`Gate::format`] before storing or sending anything that the previous release would
 //! refuse or misunderstand. Nodes hear of the gate at different times, so each must read the new
-//! format before it writes it. While a version has no format of its own, the two numbers are equal,
-//! and nothing stands behind the gate.
+//! format before it writes it.
 //!
 //! Data in a format before [`Gate::OLDEST`] is raised to that one when its node starts.
 
@@ -21,8 +20,7 @@ use serde::{Deserialize, Serialize};
 pub struct Gate {
     /// The format.
     pub format: u8,
-    /// When the cluster left format 2, or 0. It decides nothing, but nodes of 0.7.0 include it in
-    /// the digests that they compare.
+    /// When an upgrade last opened the gate, or 0. Releases up to 0.7.0 set it only for format 3.
     pub opened_ms: u64,
 }
 
@@ -30,7 +28,9 @@ impl Gate {
     /// The format of 0.7.0, and the oldest one that a running node uses.
     pub const OLDEST: u8 = 9;
     /// The newest format of this version.
-    pub const SUPPORTED: u8 = 9;
+    pub const SUPPORTED: u8 = 10;
+    /// The format from which the owners choose conditional writes, and no longer take turns.
+    pub const INTENTS: u8 = 10;
 
     /// Returns the gate of a cluster that was created in this format.
     pub const fn of_format(format: u8) -> Self {

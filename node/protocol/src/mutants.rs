@@ -457,12 +457,76 @@ pub enum Mutant {
     ResetLeavesDuplicateToOthers,
     /// An owner that lacks truncated events counts for the majority that a further cut must spare.
     CopyingOwnerCountsAsIntact,
+    /// New disks vote on intents although most owners have lost theirs.
+    LostPledgesUnnoticed,
+    /// A pull that searches only a part of the log brings a late attempt without the one before.
+    OverwrittenAttemptNotSent,
+    /// A proposer returns a count that includes the increments of later intents.
+    LaterCountReturned,
     /// A node that takes over a write knocks at the first owner only after its clock query.
     KnockFollowsClockQuery,
     /// A write that changes nothing is acknowledged before the state that it has found is durable.
     UnchangedAcknowledgedAtOnce,
     /// A watch of a synced bucket shows events that no owner has synced.
     WatchShowsUnsynced,
+    /// A conditional write is applied at once, without an intent.
+    AppliedBeforeChosen,
+    /// An owner answers claims and votes of a term before the one that it has promised.
+    PromisedTermIgnored,
+    /// A late request for a vote replaces a later intent of the same term.
+    StaleIntentStored,
+    /// An owner answers a claim or votes before its pledge is on the disk.
+    PledgeUnsynced,
+    /// A proposer counts its own promise and vote before they are on the disk.
+    OwnVoteUnsynced,
+    /// A new proposer ignores the intents that the other owners report.
+    ReportedIntentIgnored,
+    /// A new proposer applies an open intent without having it chosen again.
+    InheritedIntentAppliedAtOnce,
+    /// A new proposer plans by a clock query from before its term.
+    ProposerStaysBehind,
+    /// An intent does not need the events of the intent before.
+    IntentReplacesUnapplied,
+    /// An intent does not need the events that its rows build on.
+    IntentWithoutCauses,
+    /// An intent stays open until the next conditional write.
+    OpenIntentAbandoned,
+    /// The commands of one intent do not see each other.
+    CommandsOfIntentBlind,
+    /// Outcomes without changes are answered without a chosen intent.
+    RefusalUnvoted,
+    /// A plain write does not wait for an open intent on its key.
+    PlainWriteOvertakesIntent,
+    /// A lifetime is removed while an open intent can still write into it.
+    SweepOvertakesIntent,
+    /// A vnode that has lost its pledge votes at once.
+    ForgottenPledgeVotes,
+    /// The first vnodes of an n vote only after hearing all owners.
+    FirstVnodeAwaitsSurvey,
+    /// A vnode that has lost its pledge votes after hearing a majority.
+    PledgeRecoveredFromSome,
+    /// A vnode does not take over the pledges that its survey has found.
+    SurveyedPledgesIgnored,
+    /// A vnode reports that it is filled without a survey of the pledges.
+    FilledWithoutPledges,
+    /// The survey of a fill accepts the answer of an owner that may have forgotten its pledge.
+    FillTrustsNonVoter,
+    /// The answer of an owner that is no voter yet counts in no list.
+    NewOwnerAwaited,
+    /// The answer of an owner that is no voter yet counts in every list.
+    NonVoterCountsInOldList,
+    /// An owner with a full disk does not vote for an earlier term's intent that adds data.
+    FullOwnerRefusesInheritance,
+    /// A node that has just switched to intents claims a term without taking the turn.
+    LastTurnSkipped,
+    /// A node that chooses intents gives its consent like one that still takes turns.
+    ConsentHidesSwitch,
+    /// The refusal of a conditional write leaves no record.
+    ConditionRefusalUnrecorded,
+    /// A write that changes nothing under an idempotency key leaves no record.
+    KeyedNoChangeUnrecorded,
+    /// A condition fails because of a second copy of a write that its caller has read.
+    SecondCopyIsChange,
 }
 
 impl Mutant {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
 
 use super::cluster_with_orders;
@@ -41,64 +41,35 @@ async fn settle(orders: &Documents<Order>, error: Error) -> anyhow::Result<bool>
     .await
 }
 
-/// Returns a client and the error of its update, which the next owner has refused while the first
-/// one has an attempt in its socket. The first owner stays stopped.
-async fn update_in_doubt(
-    cluster: &Cluster,
-    other: &Client,
-    first_owner: usize,
-) -> anyhow::Result<(Documents<Order>, Error)> {
-    let node = &cluster.nodes()[first_owner];
-    let revision = other.bucket("orders").map("17").register("revision");
-    // A client that has already given the node up sends it nothing, and so has no doubt.
-    for _ in 0..10 {
-        let [orders] = rivals(cluster).await?;
-        let mut runs = 0;
-        let update = orders.update("17", |order| {
-            runs += 1;
-            if runs == 1 {
-                block_on(revision.set("7").w(3)).unwrap();
-                node.signal(Signal::Stop).unwrap();
-            }
-            revise(order);
-        });
-        match update.timeout(PATIENCE).await {
-            Err(error) if error.outcome() == Outcome::MaybeApplied && runs == 1 => {
-                return Ok((orders, error));
-            }
-            _ => node.signal(Signal::Continue)?,
-        }
-        let all = async || orders.get("17").r(3).await.ok();
-        until("the first owner is back", all).await?;
-    }
-    bail!("no update has reached the stopped owner")
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_resend_learns_the_outcome_once_the_silent_owner_answers() -> anyhow::Result<()> {
+async fn a_refusal_is_final_while_the_first_owner_has_an_attempt_in_its_socket()
+-> anyhow::Result<()> {
     let (mut cluster, client) = cluster_with_orders().await?;
     let at = first_owner(&cluster, &client)?;
     let revision = client.bucket("orders").map("17").register("revision");
-    for is_killed in [false, true] {
-        let (orders, error) = update_in_doubt(&cluster, &client, at).await?;
-        if is_killed {
-            cluster.node(at).kill()?;
-            cluster.node(at).start()?;
-        } else {
-            cluster.nodes()[at].signal(Signal::Continue)?;
+    let [orders] = rivals(&cluster).await?;
+    let mut order = orders.get("17").await?.context("no order")?;
+    revise(&mut order);
+    revision.set("7").w(3).await?;
+    cluster.node(at).signal(Signal::Stop)?;
+    let error = orders.within("17").batch().save_if_unchanged(order).await;
+    let error = error.err().context("an outdated order was saved")?;
+    ensure!((error.kind(), error.outcome()) == (ErrorKind::NotCurrent, Outcome::NotApplied));
+
+    let mut runs = 0;
+    let update = orders.update("17", |order| {
+        runs += 1;
+        if runs == 1 {
+            block_on(revision.set("8")).unwrap();
         }
-        cluster.wait_ready().await?;
-        ensure!(!settle(&orders, error.clone()).await?);
-        // The guard holds again, but the write has been reported as not applied.
-        revision.set("0").w(3).await?;
-        let again = orders
-            .resend(&error)
-            .context("no write")?
-            .await
-            .unwrap_err();
-        ensure!((again.kind(), again.outcome()) == (ErrorKind::NotCurrent, Outcome::NotApplied));
-        ensure!(orders.get_or_default("17").r(3).await?.views == 0);
-    }
+        revise(order);
+    });
+    ensure!(update.await?.revision == 9);
+    cluster.node(at).signal(Signal::Continue)?;
+    cluster.wait_ready().await?;
+    let all = async || orders.get_or_default("17").r(3).await.ok();
+    let order = until("the first owner is back", all).await?;
+    ensure!(order.revision == 9 && order.views == 1, "{order:?}");
     Ok(())
 }
 

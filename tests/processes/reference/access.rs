@@ -150,7 +150,6 @@ async fn is_allowed(raw: &Raw, request: &Request) -> anyhow::Result<bool> {
             "nothing is staged",
             "bucket carts exists",
             "bucket carts has kind value",
-            "the cluster has no strong bucket",
         ]
         .iter()
         .any(|start| failure.message.starts_with(start));

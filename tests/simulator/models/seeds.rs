@@ -2,7 +2,7 @@
 //!
 //! A seed soon stops reproducing its failure, so each cause also has a directed test.
 
-use simulator::sim::{self, Feature, World};
+use simulator::sim::{self, World};
 
 #[test]
 fn a_few_small_worlds_violate_no_invariant() {
@@ -14,17 +14,6 @@ fn seeds_that_have_failed_pass() {
     run_all(FAILED.iter().copied());
 }
 
-#[test]
-fn the_bounds_beside_a_dead_node_notice_a_wait_that_is_too_long_or_too_short() {
-    let are_bounds_kept = || {
-        let plans = (0..).map(|seed| World::Proposers.plan(seed));
-        let mut plans = plans.filter(|plan| plan.has(Feature::Deaths)).take(60);
-        plans.all(|plan| sim::run(plan, false).is_ok())
-    };
-    wire::mutants::assert_catches(wire::mutants::Mutant::RefusedPortIgnored, are_bounds_kept);
-    wire::mutants::assert_catches(wire::mutants::Mutant::RefusalUnwitnessed, are_bounds_kept);
-}
-
 fn run_all(runs: impl Iterator<Item = (World, u64)>) {
     let failures = runs.filter_map(|(world, seed)| sim::run(world.plan(seed), false).err());
     let failures = Vec::from_iter(failures.map(|failure| failure.to_string()));
@@ -32,6 +21,18 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A bucket was decided between the end of one change of the ring and the start of the next.
+    (World::Large, 194),
+    // A retry ended its key's life, and returned its count without the other fields.
+    (World::Lifetimes, 40_512_385),
+    // A read pulled a late attempt without the late attempt that it had overwritten.
+    (World::Duplicates, 1_401),
+    // A deposed proposer returned a later state for a write that it did not call repeated.
+    (World::FullDisks, 3_755),
+    // An increment that had expired while it waited returned its counter without the other fields.
+    (World::Lifetimes, 4_631),
+    // A paused proposer returned the count of a later intent.
+    (World::Contests, 321_023_650),
     // Wiped disks lost a deleted increment, after an owner had cancelled its late attempt.
     (World::Duplicates, 29_666),
     // The last two owners claimed seven terms in lockstep.

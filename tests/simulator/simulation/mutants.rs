@@ -87,6 +87,7 @@ searches! {
     Node(OffersHaveNoAliases) one_copy 259 [Cuts],
     Node(DoubtfulVersionShown) one_copy 1225 [Cuts],
     Client(EmptyPageEndsList) one_copy 167 [Cuts],
+    Node(AppliedBeforeChosen) one_winner 1 [Pauses],
     Node(ReplyBeforePersist) agreed_state 1 [Commands],
     Node(VotedOnDecided) buckets 0 [Commands Isolation -Wipes -OldDisks -ForeignNodes],
     Node(DeletionCountsNodes) drops 1015048 [Drops Isolation HotKeys SloppyWrites -Wipes],

@@ -76,7 +76,7 @@ fn a_seed_always_gives_the_same_trace() {
 /// How many seeds always run, from 0.
 const SMALL_SEEDS: u64 = 5_000;
 const LARGE_SEEDS: u64 = 100;
-/// Large seeds that lose a session, have a key too large for a watcher, or refuse a removed node.
+/// Large seeds for paths that the others miss: this one loses a session.
 /// If a path is no longer taken, `make sim WORLD=large` prints seeds that take it. One in six plans
 /// with n = 1, `Sessions` and `MachineCrashes` loses a session.
-const SEEDS_OF_RARE_PATHS: [u64; 4] = [275, 856, 117_272_237_178_896, 219_319_323_721_836];
+const SEEDS_OF_RARE_PATHS: [u64; 1] = [180];

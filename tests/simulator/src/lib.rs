@@ -14,6 +14,7 @@ pub mod environment;
 pub mod exactly_once;
 pub mod history;
 pub mod invariants;
+mod linearizable;
 mod one_copy;
 pub mod rings;
 pub mod sim;

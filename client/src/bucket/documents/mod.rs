@@ -73,8 +73,8 @@ pub use write::DocumentWrite;
 /// # }
 /// ```
 ///
-/// A closure runs again if another writer has changed [what it overwrites](DocumentEdit). But
-/// during a failover, or in two regions, two coordinators can both pass a condition. Where that
+/// A closure runs again if another writer has changed [what it overwrites](DocumentEdit). A
+/// condition has one winner in its region, but writers in two regions can both pass it. Where that
 /// must never happen, use a [`BoundedCounter`](crate::BoundedCounter) or a
 /// [strong key](crate::StrongBucket).
 ///
@@ -244,8 +244,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     /// Stores a new document, and assigns every register. Fails with
     /// [`AlreadyExists`](crate::ErrorKind::AlreadyExists) if the key has one.
     ///
-    /// During a failover, or in two regions, two creations of one key can both succeed, and then
-    /// merge. A unique name needs a [strong key](crate::StrongBucket).
+    /// In two regions, two creations of one key can both succeed, and then merge. A name that is
+    /// unique across regions needs a [strong key](crate::StrongBucket).
     pub fn create(&self, key: impl Into<Key>, value: impl Borrow<T>) -> DocumentWrite {
         DocumentWrite::of_creation(self.bucket.target(key), value.borrow())
     }

@@ -10,7 +10,7 @@ use crate::answers::ReadAnswer;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operations::{MultiGet, Query};
-use wire::{FailureCode, Key, Outcome};
+use wire::{FailureCode, Key};
 
 /// Returns a node's `NotCurrent` with the key and the cause of the refusal.
 pub(super) async fn explained(
@@ -98,19 +98,6 @@ fn already_exists(KeyTarget { bucket, key, .. }: &KeyTarget) -> Error {
          key, or use `replace`"
     );
     Error::local(ErrorKind::AlreadyExists, message)
-}
-
-/// Returns the error of a refused save that an owner in doubt has not settled.
-pub(super) fn unsettled(KeyTarget { bucket, key, .. }: &KeyTarget, error: Error) -> Error {
-    error.with(|details| {
-        details.outcome = Outcome::MaybeApplied;
-        details.message = format!(
-            "a document of the write to {key} in bucket {bucket} has changed since it was read, \
-             but an owner may have applied this write before that, and has not confirmed the \
-             outcome ({}); call `resend` once that owner is back",
-            details.kind
-        );
-    })
 }
 
 const NAMED_SUSPECTS: usize = 10;

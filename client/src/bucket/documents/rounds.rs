@@ -74,8 +74,7 @@ impl<'a> Rounds<'a> {
         let mut save = Save::new(self.target.clone(), Ok(change));
         save.options = options;
         let time_left = self.time_left();
-        // The wait for an owner that is down must not hold up the other writes of the key.
-        let written = save.run(Some(time_left), || self.turn = None).await?;
+        let written = save.run(Some(time_left)).await?;
         self.turn.iter().for_each(Turn::handle_success);
         Ok(written)
     }

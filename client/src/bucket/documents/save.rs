@@ -8,13 +8,12 @@ use futures_util::future::try_join_all;
 
 use super::attempts::Attempts;
 use super::change::Change;
-use super::refusals::{explained, unsettled};
+use super::refusals::explained;
 use crate::answers::{Batched, ReadAnswer, Written};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, OperationFuture};
-use crate::operations::{Batch, Draft, Query, Ttl, WriteOptions, quorum_and_ttl_options, ttl_ms};
-use ring::NodeId;
-use wire::{Edit, Expiry, Key, Outcome, Withdrawal, WithdrawalStep};
+use crate::operations::{Batch, Query, Ttl, WriteOptions, quorum_and_ttl_options, ttl_ms};
+use wire::{Edit, Expiry, Key, Outcome};
 
 /// The changes to a [`Document`](super::Document), which are sent when awaited. After an error,
 /// [`resend`](super::Documents::resend) returns the same write.
@@ -78,44 +77,23 @@ impl Save {
     }
 
     /// Works like [`run_batch`](Self::run_batch), and keeps the context of the lowest sort key.
-    pub(super) async fn run(
-        self,
-        time_left: Option<Duration>,
-        on_doubt: impl FnOnce(),
-    ) -> Result<Written, Error> {
-        let Batched { contexts, info } = self.run_batch(time_left, on_doubt).await?;
+    pub(super) async fn run(self, time_left: Option<Duration>) -> Result<Written, Error> {
+        let Batched { contexts, info } = self.run_batch(time_left).await?;
         match contexts.into_values().next() {
             Some(context) => Ok(Written { context, info }),
             None => Err(Error::unexpected(info.node, Outcome::MaybeApplied)),
         }
     }
 
-    /// `time_left` replaces the timeout for this attempt, but not for a resent write. `on_doubt`
-    /// runs before the save waits for an owner that has not answered.
-    pub(super) async fn run_batch(
-        mut self,
-        time_left: Option<Duration>,
-        on_doubt: impl FnOnce(),
-    ) -> Result<Batched, Error> {
+    /// `time_left` replaces the timeout for this attempt, but not for a resent write.
+    pub(super) async fn run_batch(mut self, time_left: Option<Duration>) -> Result<Batched, Error> {
         self.changes.as_ref().map_err(Error::clone)?;
         let client = Arc::clone(&self.target.client);
         let timeout = time_left
             .or(self.options.timeout)
             .unwrap_or_else(|| client.profile().default_timeout());
         let deadline = client.clock().uptime().saturating_add(timeout);
-        let has_id = self.options.operation.is_some();
-        let (refusal, withdrawal) = match self.attempts.begin_call(has_id) {
-            Some(begun) => begun,
-            None => match self.send_to_owners(deadline).await {
-                Ok(written) => return Ok(written),
-                Err(error) => match self.attempts.withdrawal() {
-                    Some(begun) => begun,
-                    None => return Err(self.report(error, deadline).await),
-                },
-            },
-        };
-        on_doubt();
-        match Box::pin(self.withdraw(refusal, withdrawal, deadline)).await {
+        match self.send_to_owners(deadline).await {
             Ok(written) => Ok(written),
             Err(error) => Err(self.report(error, deadline).await),
         }
@@ -124,11 +102,11 @@ impl Save {
     /// Sends the save like any write, and records what a resent copy must know.
     async fn send_to_owners(&mut self, deadline: Duration) -> Result<Batched, Error> {
         let began = self.target.client.clock().uptime();
-        let mut result = self.send(None, deadline).await;
+        let mut result = self.send(deadline).await;
         while let Err(error) = &result
             && self.drop_defaults(error)
         {
-            result = self.send(None, deadline).await;
+            result = self.send(deadline).await;
         }
         result.map_err(|error| {
             if error.outcome() == Outcome::NotApplied {
@@ -139,44 +117,6 @@ impl Save {
             }
             self.attempts.handle_failure(error, began)
         })
-    }
-
-    /// Asks the owners that have left an attempt unanswered. Succeeds if one has applied the save.
-    async fn withdraw(
-        &self,
-        refusal: Error,
-        mut withdrawal: Withdrawal,
-        deadline: Duration,
-    ) -> Result<Batched, Error> {
-        // A node knows an operation by its id alone, so any key of a batch will do.
-        let first = self.changes.iter().flatten().next();
-        let key = first.map_or(&self.target.key, |change| &change.key);
-        loop {
-            let node = match withdrawal.step() {
-                WithdrawalStep::Withdraw(node) => node,
-                WithdrawalStep::Confirm(node) => {
-                    let confirmed = self.send(Some(node), deadline).await;
-                    return confirmed.map_err(|error| unsettled(&self.target, error));
-                }
-                WithdrawalStep::NotApplied => {
-                    return Err(refusal.with(|details| details.outcome = Outcome::NotApplied));
-                }
-            };
-            let options = WriteOptions {
-                ttl: Ttl::Default,
-                element_ttl: None,
-                ..self.options_until(Some(node), deadline)
-            };
-            let draft = Draft::new(vec![Withdrawal::edit()]);
-            let drafts = vec![(key.sort.clone(), draft)];
-            match Batch::of_drafts(self.target.clone(), drafts, options).await {
-                Ok(_) => withdrawal.handle_withdrawn(node),
-                Err(error) if error.kind() == ErrorKind::BadOperation => {
-                    withdrawal.handle_used_id(node);
-                }
-                Err(error) => return Err(unsettled(&self.target, error)),
-            }
-        }
     }
 
     /// Names a refusal in the terms of documents, and attaches this save for resending.
@@ -206,12 +146,11 @@ impl Save {
         })
     }
 
-    /// Returns the options of a call that begins now, to one node or to the owners.
-    fn options_until(&self, node: Option<NodeId>, deadline: Duration) -> WriteOptions {
+    /// Returns the options of a call that begins now.
+    fn options_until(&self, deadline: Duration) -> WriteOptions {
         let now = self.target.client.clock().uptime();
         let age = |first_try| now.saturating_sub(first_try).max(Duration::from_millis(1));
         WriteOptions {
-            node,
             timeout: Some(deadline.saturating_sub(now)),
             tried_before: self
                 .attempts
@@ -221,13 +160,13 @@ impl Save {
         }
     }
 
-    async fn send(&self, node: Option<NodeId>, deadline: Duration) -> Result<Batched, Error> {
+    async fn send(&self, deadline: Duration) -> Result<Batched, Error> {
         let changes = self.changes.as_ref().map_err(Error::clone)?;
         let unchanged = changes.iter().filter(|change| change.edits.is_empty());
         let confirmations = unchanged.map(|change| self.confirm(&change.key, deadline));
         let confirmations = Vec::from_iter(confirmations);
         try_join_all(confirmations).await?;
-        let mut options = self.options_until(node, deadline);
+        let mut options = self.options_until(deadline);
         let mut expiry = None;
         if let Ttl::Set(ttl) = options.ttl {
             // Without key expiry, a plain time to live would expire only the changed fields. Nodes
@@ -263,7 +202,7 @@ impl IntoFuture for Save {
     type IntoFuture = OperationFuture<Written>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run(None, || ()))
+        Box::pin(self.run(None))
     }
 }
 

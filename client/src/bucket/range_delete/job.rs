@@ -75,7 +75,7 @@ impl<'a> Job<'a> {
             return Err(Error::local(ErrorKind::UnknownBucket, message));
         };
         check_kind(&bucket)?;
-        let w = request.w.or(target.client.profile().default_w());
+        let w = request.w.or_else(|| target.client.profile().default_w());
         let w = w.unwrap_or(bucket.w);
         Ok(Self {
             request,

@@ -29,8 +29,8 @@ enum Stage {
     Usual { overdue_at: Duration },
     /// The hedge budget was empty, so the read waits until its node is overdue.
     Overdue,
-    /// Waits for as long as the node answers any request, and for the grace of the call.
-    Stuck { since: Duration, grace: Duration },
+    /// Waits for as long as the node answers any request.
+    Stuck { since: Duration },
 }
 
 /// The next step of a call whose [`HedgeTimer`] is due.
@@ -43,13 +43,7 @@ pub(super) enum Due {
 }
 
 impl HedgeTimer {
-    pub(super) fn new(
-        now: Duration,
-        node: NodeId,
-        access: Access,
-        grace: Duration,
-        ranking: &mut Ranking,
-    ) -> Self {
+    pub(super) fn new(now: Duration, node: NodeId, access: Access, ranking: &mut Ranking) -> Self {
         let (stage, due) = match access {
             Access::Read => {
                 let reads = ranking.latencies(Access::Read);
@@ -58,10 +52,7 @@ impl HedgeTimer {
                 let due = now.saturating_add(reads.hedge_delay());
                 (Stage::Usual { overdue_at }, due)
             }
-            Access::Write => {
-                let due = ranking.stuck_at(node, now).saturating_add(grace);
-                (Stage::Stuck { since: now, grace }, due)
-            }
+            Access::Write => (Stage::Stuck { since: now }, ranking.stuck_at(node, now)),
         };
         Self { node, stage, due }
     }
@@ -74,11 +65,11 @@ impl HedgeTimer {
         ranking: &mut Ranking,
         budget: &mut Budget,
     ) -> Due {
-        if let Stage::Stuck { since, grace } = &mut self.stage {
+        if let Stage::Stuck { since } = &mut self.stage {
             if now > self.due.saturating_add(TIMER_DELAY) {
                 *since = now;
             }
-            self.due = ranking.stuck_at(self.node, *since).saturating_add(*grace);
+            self.due = ranking.stuck_at(self.node, *since);
             if now < self.due {
                 return Due::Later;
             }
@@ -96,13 +87,10 @@ impl HedgeTimer {
         }
         (self.stage, self.due) = match self.stage {
             Stage::Usual { overdue_at } => (Stage::Overdue, overdue_at),
-            Stage::Overdue | Stage::Stuck { .. } => {
-                let (since, grace) = (now, Duration::ZERO);
-                (
-                    Stage::Stuck { since, grace },
-                    ranking.stuck_at(self.node, now),
-                )
-            }
+            Stage::Overdue | Stage::Stuck { .. } => (
+                Stage::Stuck { since: now },
+                ranking.stuck_at(self.node, now),
+            ),
         };
         Due::Later
     }

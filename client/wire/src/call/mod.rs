@@ -32,7 +32,7 @@ use retry::RetryState;
 use ring::{NodeId, mutant};
 use write_affinity::needs_one_coordinator;
 
-pub use liveness::{Knock, LONGEST_QUIET, Link, LinkState, Liveness, PingWait};
+pub use liveness::{LONGEST_QUIET, Link, LinkState, Liveness, PingWait};
 pub use ranking::Ranking;
 pub use request::{as_write, measured_access, stamp};
 pub use retry::{
@@ -45,10 +45,9 @@ pub use silence::SilenceTimer;
 /// on that: they trust a younger version although only one owner has it.
 pub const EARLIEST_WRITE_HEDGE: Duration = Duration::from_millis(40);
 
-/// How long a write that needs one coordinator waits for a silent node, by default. Each false
-/// alarm permits two winners, and a busy or paused machine is often silent for a few hundred
-/// milliseconds.
-pub const DEFAULT_GRACE: Duration = Duration::from_secs(1);
+/// How long a call waits where leaving costs more than waiting: an administrative request for a
+/// silent node, a conditional write for an overloaded one, and any request for its region.
+pub const PATIENCE: Duration = Duration::from_secs(1);
 
 /// How a call is run, besides its request.
 #[derive(Debug, Clone, Copy)]
@@ -59,8 +58,6 @@ pub struct CallSettings {
     pub timeout: Duration,
     /// The most retries that cost the cluster work.
     pub max_retries: u32,
-    /// How long a write that needs one coordinator waits for a silent or overloaded node.
-    pub grace: Duration,
     /// Whether a second node may be asked while the first is slow. A silent one is always left.
     pub may_hedge: bool,
     /// Whether the request is so large that a new attempt would be expensive.
@@ -73,14 +70,12 @@ pub struct Call<R> {
     retry: RetryState,
     /// The latencies that decide about a hedge. `None` if a slow node is never left.
     hedging: Option<Access>,
-    /// How long to wait for a silent node before the request is sent, and afterwards.
-    unsent_grace: Duration,
-    grace: Duration,
+    /// How long to wait for a silent node after the request is sent.
+    patience: Duration,
+    is_conditional: bool,
     may_change_nothing: bool,
     /// The nodes that have sent the call to other owners, because they lag.
     lagging: Vec<NodeId>,
-    /// The nodes that have an attempt whose outcome is not `NotApplied`.
-    doubtful: Vec<NodeId>,
     round: Option<Round<R>>,
 }
 
@@ -135,24 +130,22 @@ impl<R> Call<R> {
             retry.set_may_change();
         }
         retry.handle_tried_before(tried_before(request));
-        let grace_if = |is_needed| {
-            if is_needed {
-                settings.grace
-            } else {
-                Duration::ZERO
-            }
-        };
-        let is_exact = write.is_some_and(needs_one_coordinator);
-        retry.set_grace(grace_if(is_exact));
+        let is_conditional = write.is_some_and(needs_one_coordinator);
+        if is_conditional {
+            retry.stay_with_busy_node();
+        }
         Self {
             retry,
             // The time of a large request says nothing about its node.
             hedging: measured_access(request).filter(|_| settings.may_hedge && !settings.is_large),
-            unsent_grace: grace_if(is_exact),
-            grace: grace_if(is_exact || is_administrative(request)),
+            patience: if is_administrative(request) {
+                PATIENCE
+            } else {
+                Duration::ZERO
+            },
+            is_conditional,
             may_change_nothing: write.is_some_and(may_change_nothing),
             lagging: Vec::new(),
-            doubtful: Vec::new(),
             round: None,
         }
     }
@@ -168,14 +161,13 @@ impl<R> Call<R> {
         debug_assert!(self.round.is_none(), "a retry follows the end of a round");
         let node = self.retry.choose(nodes)?;
         let mut others = nodes.iter().copied().filter(|&other| other != node);
-        ranking.liveness.name_witness(node, others.clone());
         let liveness = &ranking.liveness;
         let may_move = self.retry.may_retry() && nodes.len() > 1;
         let has_choice = may_move
             && others.any(|other| self.retry.is_untried(other) || !liveness.is_silent(other));
         let timing = AttemptTiming {
-            grace: has_choice.then_some(self.unsent_grace),
-            awaits_ping: has_choice && liveness.is_given_up(now, node, self.unsent_grace),
+            has_choice,
+            awaits_ping: has_choice && liveness.is_silent(node),
             // A call returns to a lagging node only after it has tried all other owners.
             insists: self.lagging.contains(&node),
             ..self.retry.timing(now)
@@ -186,8 +178,8 @@ impl<R> Call<R> {
             begun: now,
             first,
             open: vec![node],
-            hedge: hedging.map(|access| HedgeTimer::new(now, node, access, self.grace, ranking)),
-            silence: may_move.then(|| SilenceTimer::new(now, self.grace)),
+            hedge: hedging.map(|access| HedgeTimer::new(now, node, access, ranking)),
+            silence: may_move.then(|| SilenceTimer::new(now, self.patience)),
             may_failed_hedge_apply: false,
             unconfirmed: None,
         });
@@ -218,9 +210,6 @@ impl<R> Call<R> {
         let mut others = nodes.to_vec();
         others.retain(|node| !round.open.contains(node));
         others.sort_by_key(|&node| !self.retry.is_untried(node));
-        for &node in &round.open {
-            ranking.liveness.name_witness(node, others.iter().copied());
-        }
         let node = round
             .substitute(now, &others, &mut ranking.liveness)
             .or_else(|| {
@@ -237,7 +226,7 @@ impl<R> Call<R> {
         );
         round.open.push(node);
         round.hedge = None;
-        round.silence = Some(SilenceTimer::new(now, self.grace));
+        round.silence = Some(SilenceTimer::new(now, self.patience));
         self.retry.handle_hedge(node);
         let mut hedge = self.further_attempt(now, node);
         hedge.timing.insists = self.lagging.contains(&node);
@@ -286,12 +275,17 @@ impl<R> Call<R> {
             self.lagging.push(report.node);
         }
         report.is_node_lost |= liveness.is_silent(report.node);
-        if report.outcome != Outcome::NotApplied {
-            self.doubtful.push(report.node);
+        mutant!(RefusalBelieved => report.is_final |= report.is_refusal());
+        if report.is_final {
+            self.round = None;
+            self.retry.handle_final_refusal();
+            return Some(Decision::Stop(StopReason::Final));
         }
+        let mut is_of_first_try = false;
         if let Some(mut round) = self.round.take() {
+            is_of_first_try = report.node == round.first.node && !round.first.timing.may_be_applied;
             round.open.retain(|&node| node != report.node);
-            let is_given_up = |&node: &NodeId| liveness.is_given_up(now, node, self.grace);
+            let is_given_up = |&node: &NodeId| liveness.is_given_up(now, node, self.patience);
             if !round.open.iter().all(is_given_up) {
                 round.may_failed_hedge_apply |=
                     report.node != round.first.node && report.outcome != Outcome::NotApplied;
@@ -301,14 +295,20 @@ impl<R> Call<R> {
             }
             if !round.open.is_empty() {
                 self.retry.handle_abandoned();
-                self.doubtful.extend(&round.open);
             }
             if round.unconfirmed.is_some() {
                 // Only the confirmation has failed. The write itself was answered.
                 report.outcome = Outcome::MaybeApplied;
-                self.doubtful.push(report.node);
             }
             self.retry.handle_attempt_end(round.begun, now);
+        }
+        // The refusal of a first try leaves no record, and so does not bind a hedge in doubt.
+        let is_in_doubt = self.retry.outcome() != Outcome::NotApplied;
+        if self.is_conditional && is_of_first_try && report.is_refusal() && is_in_doubt {
+            return Some(Decision::Retry {
+                at: now,
+                refresh: false,
+            });
         }
         let decision = self
             .retry
@@ -331,12 +331,6 @@ impl<R> Call<R> {
     pub fn outcome(&self) -> Outcome {
         debug_assert!(self.round.is_none(), "an open attempt has no outcome yet");
         self.retry.outcome()
-    }
-
-    /// Returns the nodes that may have applied a failed write, or may still apply it.
-    #[must_use]
-    pub fn doubtful_nodes(&self) -> &[NodeId] {
-        &self.doubtful
     }
 
     /// Returns whether no attempt but the last one can have been applied.

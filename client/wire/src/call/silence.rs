@@ -10,19 +10,19 @@ use ring::NodeId;
 #[derive(Debug)]
 pub struct SilenceTimer {
     begun: Duration,
-    grace: Duration,
+    patience: Duration,
     /// No node is given up before this time, even if it is already silent.
     earliest: Duration,
     due: Duration,
 }
 
 impl SilenceTimer {
-    /// Watches a wait that has begun at `begun`, and gives silent nodes this `grace`.
+    /// Watches a wait that has begun at `begun`, and gives silent nodes this `patience`.
     #[must_use]
-    pub fn new(begun: Duration, grace: Duration) -> Self {
+    pub fn new(begun: Duration, patience: Duration) -> Self {
         Self {
             begun,
-            grace,
+            patience,
             earliest: begun.saturating_add(EARLIEST_WRITE_HEDGE),
             due: begun.saturating_add(SHORTEST_QUIET),
         }
@@ -54,7 +54,7 @@ impl SilenceTimer {
                 liveness.ping(node);
                 due = self.next_ping(now);
             }
-            let given_up_at = liveness.given_up_at(node, self.grace);
+            let given_up_at = liveness.given_up_at(node, self.patience);
             let given_up_at = given_up_at.map_or(Duration::MAX, |at| at.max(self.earliest));
             if now < given_up_at {
                 are_given_up = false;

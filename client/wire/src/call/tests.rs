@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    Access, Answered, AttemptReport, Budget, Call, CallSettings, Cause, DEFAULT_GRACE, Decision,
+    Access, Answered, AttemptReport, Budget, Call, CallSettings, Cause, Decision,
     EARLIEST_WRITE_HEDGE, Liveness, Ranking,
 };
 use crate::{
@@ -60,7 +60,6 @@ impl Hedged {
             access: Access::Write,
             timeout: Duration::from_secs(30),
             max_retries: 10,
-            grace: DEFAULT_GRACE,
             may_hedge: true,
             is_large: false,
         };

@@ -11,16 +11,14 @@
 //! - lists, since an item is placed between the items that the coordinator has seen;
 //! - sets in which a removal wins and flags in which disabling wins, since writes to these affect
 //!   only what the coordinator has seen;
-//! - conditional writes, since concurrent writers are detected only at a common coordinator;
+//! - conditional writes, since each change of their coordinator takes a new term;
 //! - deletes of values, since a concurrent update at another coordinator would undo them;
-//! - writes that return their value, since a count is exact only at a common coordinator;
+//! - writes that return their value, for the same reason;
 //! - writes with a time to live, since two coordinators would each begin a life of the key;
 //! - writes with an idempotency key, since the program may repeat them.
 //!
-//! Most of them still go to a second owner after a short silence of the first. Those that promise
-//! an exact count or a single winner do not, since a busy node is often silent for that long.
-//! Nor does the delete of a map: an update requires that its document exists, and a delete at
-//! another coordinator would leave the updated fields behind.
+//! All of them go to a second owner after a short silence of the first. Those that a majority must
+//! choose also stay with a first owner that is only busy, because that owner usually has the term.
 
 use super::request::is_of_idempotency_key;
 use crate::{Edit, Kind, Mutation, NO_TTL, WriteItem, WriteRequest};

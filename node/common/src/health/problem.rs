@@ -214,8 +214,8 @@ impl Problem {
                  not"
             ),
             Self::LacksVoters(vnodes) => format!(
-                "{vnodes} vnodes refuse strong keys, because most of their owners have lost data \
-                 or were restored: acknowledged writes may be missing"
+                "{vnodes} vnodes refuse strong keys and conditional writes, because most of their \
+                 owners have lost data or were restored: acknowledged writes may be missing"
             ),
             Self::Damaged(vnodes) => format!(
                 "{vnodes} vnodes are damaged and out of use; each is refilled from the other \

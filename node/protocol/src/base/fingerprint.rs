@@ -30,11 +30,12 @@ pub(crate) fn with_row(fingerprint: u64, key: &RowKey, row: &Row) -> u64 {
 
 /// Adds every version of `row` to a hash, in any order.
 pub(crate) fn with_versions(sum: u64, row: &Row) -> u64 {
-    let hashes = row.versions().keys().map(|&dot| hash(dot));
+    let hashes = row.versions().keys().map(|&dot| hash_of_dot(dot));
     hashes.fold(sum, u64::wrapping_add)
 }
 
-fn hash(Dot { actor, counter }: Dot) -> u64 {
+/// Returns what a version adds to a fingerprint.
+pub(crate) fn hash_of_dot(Dot { actor, counter }: Dot) -> u64 {
     let numbers = [actor.node, actor.nonce, counter].map(u64::to_be_bytes);
     xxh3_64(numbers.as_flattened())
 }

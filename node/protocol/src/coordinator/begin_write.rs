@@ -24,6 +24,8 @@ impl Coordinator {
     ) -> InFlight {
         self.admission.handle_write_begun();
         operation.command.can_hear = ClockQuery::is_possible(&operation, &owners, self.node);
+        operation.command.has_majority =
+            !operation.sloppy && operation.w.max(operation.pw) >= owners.majority();
         if !ClockQuery::is_needed(&operation, &owners, self.node) {
             let write = self.write(now, ticket, operation, &reachable, owners);
             return InFlight::Write(Box::new(write));
@@ -36,6 +38,7 @@ impl Coordinator {
         let Some(InFlight::Write(write)) = self.in_flight.remove(&ticket) else {
             return;
         };
+        (self.outbox.proposed).extend(command.proposed.map(|_| ticket));
         let operation = write.into_operation(command);
         let (here, vnode) = (self.node, operation.vnode);
         // The ring may have changed while the write was queued at the vnode manager.

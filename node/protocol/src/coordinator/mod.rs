@@ -446,6 +446,8 @@ impl Coordinator {
                 | PeerReply::Strong(_)
                 | PeerReply::Surveyed(_)
                 | PeerReply::Consent(_)
+                | PeerReply::LastConsent(_)
+                | PeerReply::Intent(_)
                 | PeerReply::Journal(_),
             )
             | None => OperationError::UNREACHABLE,

@@ -372,6 +372,8 @@ pub enum OperationError {
     Strong(StrongFailure),
     /// The vnode rejected the write. Nothing was done.
     Rejected(Rejected),
+    /// A majority has chosen the refusal, and no attempt of the write takes effect in this region.
+    FinallyRejected(Rejected),
     /// A replica refused the request. Nothing was done, with one exception: if the store failed
     /// during a write ([`Refusal::Storage`], [`Refusal::DiskFull`]), the write may be in its log.
     Refused(Refusal),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 
 use crate::base::messages::{CompareKeys, PeerReply, PeerRequest, ReadRows, Selection};
-use crate::coordinator::OperationResult;
+use crate::coordinator::{OperationError, OperationResult};
 use crate::node::batch::Input;
 use common::time::Time;
 use crdt::dots::Archive;
@@ -64,6 +64,8 @@ pub(crate) struct Outbox {
     pub(crate) distant: BTreeSet<NodeId>,
     /// How fast the peers in other regions answer.
     distant_pace: LatencyTracker,
+    /// The writes that were in an intent when this node lost its term, and have begun again.
+    pub(crate) proposed: BTreeSet<u64>,
     /// The number of hedged reads.
     pub(crate) hedged: u64,
     /// How often an owner was asked again for omitted values.
@@ -92,6 +94,7 @@ impl Outbox {
             pace,
             distant: BTreeSet::new(),
             distant_pace: LatencyTracker::new(LONGEST_CROSSING),
+            proposed: BTreeSet::new(),
             hedged: 0,
             values_fetched: 0,
         }
@@ -240,7 +243,18 @@ impl Outbox {
     }
 
     /// Answers the client of an operation.
-    pub(crate) fn finish(&mut self, ticket: u64, result: OperationResult) {
+    pub(crate) fn finish(&mut self, ticket: u64, mut result: OperationResult) {
+        // Only an outcome that a later intent has chosen rules out that the first one was.
+        if self.proposed.remove(&ticket)
+            && let OperationResult::Written(Err(error)) = &mut result
+            && !matches!(
+                error,
+                OperationError::FinallyRejected(_) | OperationError::BelowQuorum { .. }
+            )
+            && !matches!(error, OperationError::Rejected(it) if !it.is_about_this_owner())
+        {
+            *error = OperationError::Unknown;
+        }
         self.effects.push_back(Effect::Finished { ticket, result });
     }
 

@@ -249,6 +249,10 @@ impl Write {
                 self.failed = Some(OperationError::Rejected(rejected));
                 return;
             }
+            Err(WriteError::Final(rejected)) => {
+                self.failed = Some(OperationError::FinallyRejected(rejected));
+                return;
+            }
             Err(WriteError::Refused(refusal)) => {
                 self.failed = Some(OperationError::Refused(refusal));
                 return;

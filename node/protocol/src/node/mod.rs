@@ -8,7 +8,9 @@
 //! | [`repair`] | anti-entropy, scrub, hints, and the vnodes' part in a change of the ring |
 //! | [`rights_queue`] | refused spends that wait for rights from other owners |
 //! | [`strong`] | votes, takeovers, recovery and purge of strong keys |
-//! | [`turns`] | which owner applies the writes that depend on the state of their key |
+//! | [`intents`] | conditional writes, which a majority chooses before they are applied |
+//! | [`turns`] | which owner applies conditional writes, until an upgrade from 0.7.0 is finished |
+//! | [`votes`] | the views and quorums that strong keys and intents share |
 //! | [`watches`] | polls that wait or are confirmed; copying journals |
 //! | [`vnode_manager`] | owns this layer's state and lends fields to each part |
 //!
@@ -17,6 +19,7 @@
 //! a vnode also scrubs less (`replication/pace.rs`).
 
 pub mod batch;
+pub(crate) mod intents;
 pub mod lifecycle;
 pub mod repair;
 pub(crate) mod replication;
@@ -25,4 +28,5 @@ pub mod shards;
 pub mod strong;
 pub(crate) mod turns;
 pub mod vnode_manager;
+pub(crate) mod votes;
 pub mod watches;

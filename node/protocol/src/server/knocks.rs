@@ -1,8 +1,6 @@
-//! Knocks at a peer whose port has refused a client, which may only be behind a firewall.
-//!
-//! When a node dies, all clients ask at once. So they share one knock at that node. This node
-//! also knocks at each owner that it asks for a turn, because the connection to a killed process
-//! looks alive for seconds.
+//! Knocks at an owner that a conditional write would wait for, because the connection to a killed
+//! process looks alive for seconds. Clients of 0.7.0 ask for knocks too. All who need one at the
+//! same time share it.
 
 use super::clients::WaitingClient;
 use super::{Client, Effect, Handled, RequestKind, Server};

@@ -297,12 +297,12 @@ fn clients_that_ask_at_once_share_one_knock() {
 #[test]
 fn a_retry_that_needs_the_turn_knocks_at_the_first_owner_beside_its_clock_query() {
     // Returns how many of these writes knock. This node is the first owner of some of their keys.
-    let knocks = |age_ms, return_value| {
+    let knocks = |age_ms, has_condition| {
         let knocking = (0..30).filter(|&key| {
             let mut request = write("values", api::tests::put());
             request.partition = vec![key].into();
             request.age_ms = age_ms;
-            request.return_value = return_value;
+            request.items[0].only_if_current = has_condition;
             let effects = Case::new(&cluster(3), Arc::default()).ask(&Request::Write(request));
             (effects.iter()).any(|effect| matches!(effect, Effect::Knock(node) if *node != HERE))
         });

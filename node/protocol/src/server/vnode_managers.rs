@@ -57,7 +57,8 @@ impl<C: Client, P> Server<C, P> {
                 request,
                 until,
             } => {
-                if let PeerRequest::Turn(_) = request {
+                let is_claim = matches!(&request, PeerRequest::Intent(_, it) if matches!(it.question, crate::base::messages::Question::Claim(_)));
+                if is_claim || matches!(request, PeerRequest::Turn(_)) {
                     self.knock(to);
                 }
                 self.call_replicas(now, [(to, Caller::Replica(tag))], request, until);

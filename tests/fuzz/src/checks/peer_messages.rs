@@ -22,7 +22,7 @@ use protocol::storage::{Source, Table, decode_keyed};
 use protocol::vnode::{Action, Command, Sending};
 use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{BucketId, NodeId};
-use simulator::step_cluster::StepCluster;
+use simulator::step_cluster::{Message, StepCluster};
 use wire::{Durability, Precondition, StrongAction};
 
 /// A message survives its encoding, and no node panics or hangs because of it.
@@ -85,6 +85,13 @@ pub fn seeds() -> Vec<Vec<u8>> {
         replies.extend(voters.ask(first, second, request.clone()));
         requests.push(request);
     }
+    let (mut chooser, _) = written_cluster(3);
+    for request in requests_of_an_intent() {
+        replies.extend(chooser.ask(first, second, request.clone()));
+        requests.push(request);
+    }
+    let turn = PeerRequest::Turn(Turn { vnode, number: 1 });
+    replies.extend(chooser.ask(first, second, turn));
     assert_complete(&requests, &replies);
     let seeds = requests
         .iter()
@@ -113,6 +120,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerRequest::Strong(..)
             | PeerRequest::Survey(_)
             | PeerRequest::Turn(_)
+            | PeerRequest::Intent(..)
             | PeerRequest::Journal(_)
             | PeerRequest::Relay(_)
     );
@@ -130,6 +138,8 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerReply::Strong(_)
             | PeerReply::Surveyed(_)
             | PeerReply::Consent(_)
+            | PeerReply::LastConsent(_)
+            | PeerReply::Intent(_)
             | PeerReply::Journal(_)
             | PeerReply::Relayed(_)
     );
@@ -143,6 +153,24 @@ fn voting_cluster() -> StepCluster {
     let ticket = cluster.send_strong(owners(&cluster)[0], STRONG_KEY, 1, strong_put());
     cluster.await_strong(ticket).expect("all voters are up");
     cluster
+}
+
+/// Returns the claim and the request for a vote that a conditional write causes.
+fn requests_of_an_intent() -> Vec<PeerRequest> {
+    let (mut cluster, _) = written_cluster(3);
+    let [proposer, voter, _] = cluster.nodes();
+    cluster.choose_intents();
+    cluster.hold(&[Message::Claim, Message::Vote], proposer, &[voter]);
+    let id = OpId {
+        client: 2,
+        sequence: 1,
+    };
+    let (key, put) = (cluster.prefix("new"), Action::Put(Bytes::from_static(b"v")));
+    let mut command = Command::single(key, put, Context::default(), id);
+    command.targets[0].only_if_current = true;
+    cluster.begin_operation(proposer, cluster.operation(command, 2, 0, false));
+    cluster.advance(1);
+    cluster.held_requests()
 }
 
 fn strong_put() -> StrongAction {

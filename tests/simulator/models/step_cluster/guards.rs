@@ -1,11 +1,11 @@
-//! The guards of documents at a coordinator that is behind, and the withdrawal of a guarded write.
+//! The guards of documents at a coordinator that is behind, and the refusal of a guarded write.
 
 use super::excerpts::{Map, edit, item, name};
 use protocol::mutants::{Mutant, assert_catches};
 use ring::NodeId;
 use wire::{
-    FailureKind, Kind, Mutation, Part, Requirement, State, Withdrawal, WithdrawalStep, WriteItem,
-    WriteRequest, fingerprint_in, hash_of_value,
+    FailureKind, Kind, Mutation, Part, Requirement, State, WriteItem, WriteRequest, fingerprint_in,
+    hash_of_value,
 };
 
 fn assign(value: &str) -> WriteItem {
@@ -90,44 +90,77 @@ fn a_condition_fails_if_the_events_of_its_read_are_out_of_reach() {
 }
 
 #[test]
-fn an_attempt_that_arrives_after_its_withdrawal_has_no_effect() {
-    wire::mutants::assert_catches(wire::mutants::Mutant::RefusalBelieved, || {
-        let mut map = Map::new();
+fn an_attempt_that_arrives_after_a_final_refusal_has_no_effect() {
+    assert_catches(Mutant::ConditionRefusalUnrecorded, || {
+        let mut map = choosing();
         map.write(1, assign("shipped")).unwrap();
         let refused = map.write_with(2, count_if("paid"), retry_of(100, 2));
         assert_eq!(refused, Err(FailureKind::NotCurrent));
-        let mut withdrawal = Withdrawal::default();
-        withdrawal.add_doubtful(&[NodeId(1)]);
-        while let WithdrawalStep::Withdraw(node) = withdrawal.step() {
-            let write = item([Withdrawal::edit()]);
-            map.write_with(node.0, write, retry_of(100, 2)).unwrap();
-            withdrawal.handle_withdrawn(node);
-        }
 
         map.write(1, assign("paid")).unwrap();
         let late = map.write_with(1, count_if("paid"), |write| write.operation.sequence = 100);
-        late == Err(FailureKind::BadOperation) && count(&mut map) == State::Counter(0)
+        late == Err(FailureKind::NotCurrent) && count(&mut map) == State::Counter(0)
     });
 }
 
 #[test]
-fn an_owner_that_has_applied_a_write_refuses_its_withdrawal() {
-    let mut map = Map::new();
-    map.write(1, assign("paid")).unwrap();
-    map.cluster.cut(NodeId(1));
-    map.write_with(1, count_if("paid"), retry_of(100, 1))
-        .unwrap();
-    map.write(2, assign("shipped")).unwrap();
-    let withdrawal = || item([Withdrawal::edit()]);
-    // The other owners get the record of the withdrawal first.
-    map.write_with(2, withdrawal(), retry_of(100, 2)).unwrap();
+fn a_refusal_leaves_its_operation_id_to_the_next_round_and_to_a_withdrawal_of_0_7_0() {
+    let withdrawal = item([wire::no_change(b"withdrawn")]);
+    for next in [count_if("shipped"), withdrawal] {
+        let mut map = choosing();
+        map.write(1, assign("shipped")).unwrap();
+        let refused = map.write_with(2, count_if("paid"), retry_of(100, 2));
+        assert_eq!(refused, Err(FailureKind::NotCurrent));
+        assert_eq!(map.write_with(1, next, retry_of(100, 2)), Ok(()));
+    }
+}
 
-    assert_eq!(count(&mut map), State::Counter(1));
-    let refused = map.write_with(1, withdrawal(), retry_of(100, 2));
-    assert_eq!(refused, Err(FailureKind::BadOperation));
-    assert_eq!(
-        map.write_with(1, count_if("paid"), retry_of(100, 3)),
-        Ok(())
-    );
-    assert_eq!(count(&mut map), State::Counter(1));
+#[test]
+fn a_delete_that_finds_nothing_uses_up_its_idempotency_key() {
+    assert_catches(Mutant::KeyedNoChangeUnrecorded, || {
+        let mut map = choosing();
+        let delete = |map: &mut Map| {
+            let delete = item([edit(&[], Kind::Map, Mutation::Delete)]);
+            let keyed = |write: &mut WriteRequest| write.operation.sequence = 0;
+            map.write_with(1, delete, keyed).unwrap();
+        };
+        delete(&mut map);
+        map.write(1, assign("paid")).unwrap();
+        map.write(1, count_if("paid")).unwrap();
+        delete(&mut map);
+        count(&mut map) == State::Counter(1)
+    });
+}
+
+#[test]
+fn a_second_copy_of_a_write_that_was_read_is_no_change() {
+    for has_fingerprint in [true, false] {
+        assert_catches(Mutant::SecondCopyIsChange, || {
+            let mut map = choosing();
+            // The first owner applies a write, and falls silent. The client sends it again.
+            map.cluster.cut(NodeId(1));
+            let first_try = |write: &mut WriteRequest| {
+                (write.operation.sequence, write.w) = (100, Some(1));
+            };
+            map.write_with(1, assign("paid"), first_try).unwrap();
+            map.write_with(2, assign("paid"), retry_of(100, 2)).unwrap();
+            let context = map.read(2, Part::Whole, false).context;
+            map.cluster.heal();
+            map.cluster.advance(5);
+            let write = WriteItem {
+                only_if_current: true,
+                fingerprint: fingerprint_in(&context).filter(|_| has_fingerprint),
+                context,
+                ..assign("shipped")
+            };
+            map.write(2, write).is_ok()
+        });
+    }
+}
+
+fn choosing() -> Map {
+    let mut map = Map::new();
+    map.cluster.choose_intents();
+    map.cluster.advance(1);
+    map
 }

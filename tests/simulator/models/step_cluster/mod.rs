@@ -21,6 +21,7 @@ mod laggards;
 mod lifetimes;
 mod lost_replicas;
 mod one_copy;
+mod one_winner;
 mod pages;
 mod passes;
 mod read_back;
@@ -59,6 +60,7 @@ fn rows() -> u64 {
 fn with_latest_values() -> VnodeManagerConfig {
     let mut config = VnodeManagerConfig::default();
     config.initial_conditions.policies = std::sync::Arc::new(protocol::vnode::Policies {
+        intents_since_ms: None,
         is_ring_paused: false,
         indexes: None,
         latest_buckets: [ring::BucketId(1)].into(),

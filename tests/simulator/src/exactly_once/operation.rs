@@ -54,6 +54,8 @@ impl RetriedOperation {
             read_back: None,
             keeps_results: false,
             can_hear: false,
+            has_majority: false,
+            proposed: None,
             lacks_space: false,
             is_restore: false,
             heard: None,

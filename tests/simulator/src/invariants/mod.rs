@@ -26,6 +26,7 @@
 //! | `merges` | concurrent writes merge as the manual says | quiet reads, the end |
 //! | `naming` | a dot names one row and one operation, for ever | every commit |
 //! | `one_copy` | a key that is used in turns behaves as one copy would | every answer |
+//! | `one_winner` | the conditional writes of a document are linearizable | the end |
 //! | `outcomes` | a write reported as *not applied* is not applied | the end |
 //! | `progress` | requests succeed beside faults that last | the standstill |
 //! | `quotas` | a client gets its quota at each node, and no more | every request |
@@ -72,6 +73,7 @@ mod merges;
 pub(crate) mod monotonic_reads;
 mod naming;
 mod one_copy;
+mod one_winner;
 mod outcomes;
 mod progress;
 pub(crate) mod quorum_reads;
@@ -93,6 +95,7 @@ mod watches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::concurrent::History;
+use crate::linearizable;
 use crate::one_copy::{OneCopy, Turn};
 use crate::sim::backups::Backup;
 use crate::sim::expiring_clients::ExpiringOperation;
@@ -173,6 +176,12 @@ pub(crate) enum Observation<'a> {
         kind: Kind,
         history: &'a History,
         state: &'a State,
+    },
+    /// The cluster has converged after callers have raced for a document.
+    Contested {
+        key: &'a Key,
+        writes: &'a [linearizable::Write],
+        last: linearizable::Document,
     },
     /// A request has succeeded for a key that is used in turns.
     TurnTaken {
@@ -312,10 +321,10 @@ pub(crate) enum Observation<'a> {
         stored: Option<&'a StoredState>,
     },
     /// A node acknowledged a bucket. `holders` counts the data owners that have stored the bucket,
-    /// and all data owners: first in the ring before the decision, then in the ring after it.
+    /// and all data owners: in the ring before the decision, after that ring's change, and now.
     BucketAcknowledged {
         name: &'a str,
-        holders: [(usize, usize); 2],
+        holders: [(usize, usize); 3],
     },
     /// A node stored decisions about buckets. `elsewhere` holds the decisions on some disk.
     DecisionsStored {
@@ -404,6 +413,7 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     retries,
     outcomes,
     one_copy,
+    one_winner,
     merges,
     counters,
     agreed_state,

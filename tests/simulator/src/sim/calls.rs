@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::pings::{OpenPoll, PingEvent};
-use super::queue::{Instant, MS, SECOND};
+use super::queue::{Instant, MS};
 use super::requests::{Caller, Reply};
 use super::simulation::{SimEvent, Simulation};
 use ring::NodeId;
 use ring::latency::SentRequest;
 use wire::call::{
-    Access, Answered, Attempt, AttemptReport, Budget, Call, CallSettings, Cause, DEFAULT_GRACE,
-    Decision, Ranking, as_write, measured_access, stamp,
+    Access, Answered, Attempt, AttemptReport, Budget, Call, CallSettings, Cause, Decision, Ranking,
+    as_write, measured_access, stamp,
 };
 use wire::{Outcome, Request, Response, StrongAction};
 
@@ -80,8 +80,8 @@ pub(crate) struct CallEnd {
     /// An attempt may have been applied, or may still be, without the program hearing of its
     /// success.
     pub(crate) has_unknown_attempt: bool,
-    /// The nodes that have such an attempt of a failed call.
-    pub(crate) doubtful_nodes: Vec<NodeId>,
+    /// The call has ended with a refusal that holds for the attempts of earlier calls too.
+    pub(crate) is_final: bool,
 }
 
 impl Calls {
@@ -140,11 +140,6 @@ impl Simulation {
             access,
             timeout: Duration::from_micros(timeout),
             max_retries: 10,
-            // The faults of small worlds are short.
-            grace: match self.has_faults() {
-                true => Duration::from_micros(self.plan.scaled(SECOND)),
-                false => DEFAULT_GRACE,
-            },
             may_hedge: true,
             is_large: false,
         };
@@ -204,13 +199,7 @@ impl Simulation {
         let now = self.client_time();
         let ranking = &mut self.client_of(caller).ranking;
         call.nodes.clone_from(&call.owners);
-        ranking.order_for(
-            now,
-            &call.request,
-            call.settings.grace,
-            &[],
-            &mut call.nodes,
-        );
+        ranking.order_for(now, &call.request, &[], &mut call.nodes);
         let first = call.machine.begin_round(now, &call.nodes, ranking);
         let first = first.expect("a caller names a node");
         self.make_attempt(caller, &mut call, first);
@@ -417,7 +406,7 @@ impl Simulation {
                     ticket,
                     attempts: call.machine.attempts(),
                     has_unknown_attempt: !call.machine.others_not_applied(),
-                    doubtful_nodes: Vec::new(),
+                    is_final: false,
                 };
                 self.end_client_call(caller, call.settings.access, end);
             }
@@ -449,7 +438,7 @@ impl Simulation {
                     ticket,
                     attempts: call.machine.attempts(),
                     has_unknown_attempt: call.machine.outcome() != Outcome::NotApplied,
-                    doubtful_nodes: call.machine.doubtful_nodes().to_vec(),
+                    is_final: report.is_final,
                 };
                 return self.end_client_call(caller, call.settings.access, end);
             }
@@ -472,6 +461,7 @@ impl Simulation {
             Caller::Strong(client) => self.end_strong_call(client, end),
             Caller::Expiring(client) => self.end_expiring_call(client, end),
             Caller::Turn(key) => self.end_turn_call(key, end),
+            Caller::Contestant(index) => self.end_contestant_call(index, end),
             Caller::Rival(rival) => self.end_rival_call(rival, end),
             Caller::Lease(client) => self.end_lease_call(client, end),
             Caller::Timed(index) => self.end_timed_call(index, end.into_response()),

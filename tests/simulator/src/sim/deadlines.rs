@@ -32,7 +32,7 @@ impl Simulation {
                 Output::Written {
                     ticket,
                     result: Ok(_),
-                } => ("a write", self.order_until(*ticket)),
+                } if !self.planned.has(*ticket) => ("a write", self.order_until(*ticket)),
                 Output::RowsRead {
                     ticket,
                     result: Ok(_),

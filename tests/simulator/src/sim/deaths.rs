@@ -1,6 +1,5 @@
 //! One owner of the converged cluster dies, and each kind of request must be answered within its
-//! bound. The client's own machines decide which nodes are asked. Before that, a firewall
-//! rejects the packets of clients to the first owner, which must keep its writes.
+//! bound. The client's own machines decide which nodes are asked.
 
 use super::features::Feature;
 use super::leases;
@@ -55,10 +54,11 @@ enum Death {
 impl RequestKind {
     /// Returns how long a request may take. The owner that takes over may also ask the dead one,
     /// until its own hedge.
-    fn bound(self, death: Death) -> Instant {
+    fn bound(self, death: Death, may_take_turns: bool) -> Instant {
         let may_be_paused = matches!(death, Death::Hang | Death::PowerCut);
         MS * match self {
-            Self::ExactWrite | Self::RefusedWrite if may_be_paused => 1_200,
+            Self::ExactWrite | Self::RefusedWrite if may_be_paused && may_take_turns => 1_200,
+            Self::ExactWrite | Self::RefusedWrite if may_be_paused => 300,
             Self::Write | Self::Read | Self::Scan | Self::Keys | Self::Entries => 200,
             Self::ExactWrite | Self::RefusedWrite => 200,
             // The next owner waits 200 ms for the proposer. If it has taken over lately, it waits
@@ -77,9 +77,6 @@ impl Simulation {
             return Ok(());
         };
         let kinds = self.kinds_that_succeed(vnode, &owners)?;
-        if kinds.contains(&RequestKind::ExactWrite) {
-            self.write_behind_firewall(vnode, &owners)?;
-        }
         let victim = owners[usize::from(self.chance(0.2))];
         self.start_timed_poll(vnode, victim, &owners)?;
         let deaths = [
@@ -99,7 +96,7 @@ impl Simulation {
         self.coverage
             .count("requests were timed beside a dead node");
         let is_late = |timed: &&Timed| {
-            let limit = timed.began + timed.kind.bound(death);
+            let limit = timed.began + timed.kind.bound(death, self.plan.has(Feature::Upgrade));
             timed.ended.is_none_or(|ended| ended > limit)
         };
         self.timed.iter().find(is_late).map_or(Ok(()), |timed| {
@@ -137,22 +134,6 @@ impl Simulation {
         // The followers of a proposer count it as active for a moment after its last vote.
         self.run_until(self.queue.now() + SECOND)?;
         Ok(kinds)
-    }
-
-    /// Checks that a write which needs one coordinator outwaits a firewall within its grace.
-    fn write_behind_firewall(&mut self, vnode: VnodeId, owners: &[usize]) -> Result<(), Violation> {
-        let opens = self.queue.now() + 400 * MS;
-        self.nodes[owners[0]].rejects_clients_until = opens;
-        let caller = Caller::Timed(self.timed.len());
-        self.start_timed_call(RequestKind::ExactWrite, vnode, owners);
-        let has_ended = |simulation: &Self| !simulation.client_calls.is_open(caller);
-        self.run_until_done(2 * TIMEOUT, has_ended)?;
-        let ended = self.timed.pop().and_then(|timed| timed.ended);
-        if ended.is_some_and(|ended| ended < opens) {
-            let what = format!("a firewall took an exact write from n{}", owners[0]);
-            return Err(("progress", what));
-        }
-        Ok(())
     }
 
     fn let_die(&mut self, node: usize, death: Death) {

@@ -102,7 +102,9 @@ impl Simulation {
             self.coverage
                 .add("a write was refused for a full disk", is_refused.into());
             let is_applied = (result.as_ref()).is_ok_and(|written| {
-                !written.repeated && matches!(written.sending, Sending::Changes(_))
+                !written.repeated
+                    && !self.planned.has(*ticket)
+                    && matches!(written.sending, Sending::Changes(_))
             });
             let Some(attempt) = self.attempts.get(ticket) else {
                 continue;

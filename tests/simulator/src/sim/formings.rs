@@ -158,7 +158,6 @@ fn first_state(plan: &InitPlan) -> StoredState {
     }
 }
 
-/// Stands for the format of a previous release. Nodes work alike in both formats, so an upgrade
-/// tests only how the gate opens and spreads.
+/// The format of the previous release, in which the owners take turns.
 pub(super) const LOWER_FORMAT: u8 = Gate::SUPPORTED - 1;
 const SECRET: [u8; 16] = [7; 16];

@@ -34,6 +34,7 @@
 //! | `expiring_clients`, `size_limits` | keys that expire as a whole; a bucket with a limit |
 //! | `finds` | documents, their indexes, and finds |
 //! | `turns` | keys that are used in turns |
+//! | `contests` | documents that callers race for with conditional writes |
 //! | `rivals` | keys that several callers write at once |
 //! | `watchers`, `backups`, `restores`, `snapshots` | copies of buckets, and what they must hold |
 //! | `operators`, `buckets`, `access` | commands, generations of buckets, access rules |
@@ -59,6 +60,7 @@ pub(crate) mod buckets;
 mod calls;
 mod clients;
 mod committer;
+mod contests;
 mod control;
 mod convergence;
 mod coverage;
@@ -87,6 +89,7 @@ mod owners;
 mod pages;
 mod pings;
 mod plan;
+mod planned;
 pub(crate) mod probes;
 pub(crate) mod queue;
 mod record;

@@ -59,8 +59,6 @@ pub(crate) struct SimNode {
     pub(crate) is_unplugged: bool,
     /// The node's last process shut down cleanly.
     pub(crate) has_said_goodbye: bool,
-    /// Until when a firewall rejects the packets of clients, but not those of nodes.
-    pub(crate) rejects_clients_until: Instant,
     /// The last known state of the clock, which a real node stores on its disk.
     pub(crate) past: Past,
     /// Copies of the disk, oldest first.
@@ -147,7 +145,6 @@ impl SimNode {
             is_held_down: false,
             is_unplugged: false,
             has_said_goodbye: false,
-            rejects_clients_until: 0,
             past: Past::default(),
             copies: Vec::new(),
             flipped: None,

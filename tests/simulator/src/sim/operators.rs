@@ -28,9 +28,9 @@ pub(crate) enum Command {
     CreateBucket {
         name: String,
         properties: BucketProperties,
-        /// The nodes that owned data when the command was sent. `None` if the node already had the
-        /// decided record, and so needs no other node.
-        owners: Option<BTreeSet<NodeId>>,
+        /// The ring when the command was sent. `None` if the node already had the decided record,
+        /// and so needs no other node.
+        ring: Option<Box<RingState>>,
         asked_at: Instant,
     },
     /// A change of a default, with its number in the ledger.
@@ -92,11 +92,10 @@ impl Simulation {
                 .buckets
                 .of_name(&name)
                 .is_some_and(|record| record.is_decided);
-            let owners = state.ring.iter().flat_map(RingState::participants);
             Command::CreateBucket {
                 name,
                 properties,
-                owners: (!is_decided).then(|| owners.collect()),
+                ring: state.ring.clone().filter(|_| !is_decided).map(Box::new),
                 asked_at,
             }
         });
@@ -336,12 +335,12 @@ impl Simulation {
             Command::CreateBucket {
                 name,
                 properties,
-                owners,
+                ring,
                 asked_at,
             } => {
                 self.coverage.count("a bucket was acknowledged");
-                if let Some(owners) = owners {
-                    self.observe_bucket(node, &name, owners, asked_at);
+                if let Some(ring) = ring {
+                    self.observe_bucket(node, &name, *ring, asked_at);
                 }
                 self.ledger.created.push((name, properties));
             }
@@ -398,6 +397,20 @@ impl Simulation {
         }
     }
 
+    /// Accepts the loss that a node asks for, as after two lost disks.
+    pub(crate) fn check_voters(&mut self) {
+        self.queue.after(SECOND, SimEvent::VotersAreChecked);
+        let asks = |node: &super::node::SimNode| {
+            let mut vnodes = node.process.iter().flat_map(|it| it.manager.vnodes());
+            vnodes.any(protocol::vnode::Vnode::lacks_voters)
+        };
+        if let Some(node) = self.nodes.iter().position(asks) {
+            self.coverage.count("a loss was accepted");
+            let request = Request::Ring(RingRequest::AcceptLoss);
+            self.command(node, &request, |_| Command::Unchecked);
+        }
+    }
+
     fn set_paused(&mut self, node: usize, is_paused: bool) {
         let request = Request::Ring(RingRequest::Transfers {
             is_paused: Some(is_paused),
@@ -415,7 +428,7 @@ impl Simulation {
         &mut self,
         node: usize,
         name: &str,
-        owners: BTreeSet<NodeId>,
+        mut asked_by: RingState,
         asked_at: Instant,
     ) {
         let holds = |id: &&NodeId| {
@@ -428,8 +441,13 @@ impl Simulation {
         // The decision itself may have ended a change of the ring, and so retired some owners.
         let ring = self.state_of(node).and_then(|state| state.ring.as_ref());
         let owners_now = ring.map(RingState::participants).unwrap_or_default();
+        let owners = asked_by.participants();
+        // The next change may have begun since, so the ring between the two counts as well.
+        if let Some(ring) = ring {
+            asked_by.forget_before(ring.oldest().id().min(asked_by.newest().id()));
+        }
         let count = |all: BTreeSet<NodeId>| (all.iter().filter(holds).count(), all.len());
-        let holders = [owners, owners_now].map(count);
+        let holders = [owners, asked_by.participants(), owners_now].map(count);
         self.ledger
             .check(&Observation::BucketAcknowledged { name, holders });
     }

@@ -249,6 +249,7 @@ fn left_to_a_get() -> Failure {
         retry_after_ms: 0,
         code: None,
         key: None,
+        is_final: false,
     }
 }
 

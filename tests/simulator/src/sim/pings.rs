@@ -1,16 +1,15 @@
 //! Drives the [`Liveness`](wire::call::Liveness) of each simulated client: its pings, the refusals
-//! of closed ports and of firewalls, the knocks of witnesses, and the polls that leave a silent
-//! node.
+//! of closed ports, and the polls that leave a silent node. Also answers the knocks of nodes.
 
 use std::time::Duration;
 
 use super::calls::CallEvent;
-use super::queue::Instant;
+use super::queue::{Instant, MS};
 use super::requests::Caller;
 use super::simulation::{Simulation, Step};
 use ring::NodeId;
 use wire::KnockResult;
-use wire::call::{Knock, LONGEST_QUIET, Link, LinkState};
+use wire::call::{LONGEST_QUIET, Link, LinkState};
 
 /// A step of one ping.
 #[derive(Debug, Clone, Copy)]
@@ -29,9 +28,6 @@ enum PingStep {
     Arrives,
     IsAnswered,
     IsRefused,
-    /// The witness with this index gets the request to knock.
-    ReachesWitness(usize),
-    IsWitnessed(KnockResult),
     /// The timer of a ping that fails at this time expires.
     TimesOut(Duration),
 }
@@ -54,13 +50,6 @@ impl Simulation {
             self.schedule_ping(now, ping, ping.step);
             self.transmit_ping(ping, PingStep::Arrives);
         }
-        while let Some(Knock { node, witness }) =
-            self.client_of(caller).ranking.liveness.poll_knock()
-        {
-            let step = PingStep::ReachesWitness(self.index_of(witness));
-            let ping = self.ping_event(caller, node, step);
-            self.transmit_ping(ping, step);
-        }
         if self.client_of(caller).ranking.liveness.take_news() {
             self.schedule_call(now, CallEvent::News(caller));
         }
@@ -73,7 +62,7 @@ impl Simulation {
         }
         let here = &self.nodes[ping.node];
         let node = here.id;
-        let paused_until = Duration::from_micros(self.deaf_to_clients_until(ping.node));
+        let paused_until = Duration::from_micros(here.paused_until);
         let is_running = here.process.is_some();
         match ping.step {
             PingStep::IsDue(ticket) if self.waiting.contains_key(&ticket) => {
@@ -91,11 +80,6 @@ impl Simulation {
                 .liveness
                 .handle_heard(now, node),
             PingStep::IsRefused => self.client_of(caller).ranking.liveness.handle_refused(node),
-            PingStep::ReachesWitness(witness) => self.knock(ping, witness),
-            PingStep::IsWitnessed(result) => {
-                let liveness = &mut self.client_of(caller).ranking.liveness;
-                liveness.handle_knock(now, node, result);
-            }
             PingStep::TimesOut(end) if now < end => self.judge_ping(ping),
             PingStep::TimesOut(_) => {
                 if self
@@ -112,47 +96,23 @@ impl Simulation {
         self.drive_liveness(caller);
     }
 
-    /// Returns until when the packets of clients do not reach a node. QUIC then sends them again.
-    pub(super) fn deaf_to_clients_until(&self, node: usize) -> Instant {
-        let node = &self.nodes[node];
-        node.paused_until.max(node.rejects_clients_until)
-    }
-
-    /// Lets a witness knock at the node of a ping.
-    fn knock(&mut self, ping: PingEvent, witness: usize) {
-        if !self.is_awake(witness) {
-            return;
-        }
-        let (result, took) = self.result_of_knock(ping.node);
-        let at = self.client_time() + took + Duration::from_micros(self.delay());
-        self.schedule_ping(at, ping, PingStep::IsWitnessed(result));
-    }
-
-    fn is_awake(&self, node: usize) -> bool {
-        let node = &self.nodes[node];
-        node.process.is_some() && node.paused_until <= self.queue.now()
-    }
-
-    /// Returns what a knock at a node finds, and how long that takes.
-    fn result_of_knock(&self, node: usize) -> (KnockResult, Duration) {
+    /// Returns what a knock at a node finds.
+    fn result_of_knock(&self, node: usize) -> KnockResult {
         let here = &self.nodes[node];
-        if self.is_awake(node) {
-            (KnockResult::Answered, Duration::ZERO)
-        } else if here.process.is_none() && !here.is_unplugged {
-            (KnockResult::Refused, PATIENCE_OF_WITNESS)
-        } else {
-            (KnockResult::Unanswered, PATIENCE_OF_WITNESS)
+        match here.process {
+            Some(_) if here.paused_until <= self.queue.now() => KnockResult::Answered,
+            None if !here.is_unplugged => KnockResult::Refused,
+            Some(_) | None => KnockResult::Unanswered,
         }
     }
 
     /// Begins a knock that a node makes for itself.
     pub(super) fn knock_for_node(&mut self, node: usize, peer: NodeId) {
-        let delay = u64::try_from(PATIENCE_OF_WITNESS.as_micros()).unwrap_or(u64::MAX);
-        self.schedule_step(node, delay, Step::EndKnock(peer));
+        self.schedule_step(node, KNOCK, Step::EndKnock(peer));
     }
 
     pub(super) fn end_knock(&mut self, node: usize, peer: NodeId) {
-        let (result, _) = self.result_of_knock(self.index_of(peer));
+        let result = self.result_of_knock(self.index_of(peer));
         self.drive(node, |stack, now| {
             stack.server.handle_knock(now.time, peer, result);
         });
@@ -162,8 +122,7 @@ impl Simulation {
         let here = &self.nodes[ping.node];
         let (now, node) = (self.client_time(), here.id);
         let is_down = here.process.is_none();
-        let refuses =
-            (is_down && !here.is_unplugged) || self.queue.now() < here.rejects_clients_until;
+        let refuses = is_down && !here.is_unplugged;
         let link = Link {
             state: match is_down && here.has_said_goodbye {
                 true => LinkState::AfterGoodbye,
@@ -243,5 +202,5 @@ impl Simulation {
     }
 }
 
-const PATIENCE_OF_WITNESS: Duration = Duration::from_millis(50);
+const KNOCK: Instant = 50 * MS;
 const PING_TIMEOUT: Duration = Duration::from_secs(2);

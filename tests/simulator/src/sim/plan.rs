@@ -66,14 +66,26 @@ pub struct Plan {
 
 /// The workloads that are not features, because every large run has them.
 #[derive(Debug, Clone, Copy, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "any of them can run together"
+)]
 pub(crate) struct Workloads {
     pub(crate) has_clients: bool,
     pub(crate) has_turns: bool,
     pub(crate) has_rivals: bool,
+    pub(crate) has_contests: bool,
 }
 
 impl Workloads {
-    pub(super) const ALL: Self = Self::of(true, true, true);
+    pub(super) const ALL: Self = Self {
+        has_contests: true,
+        ..Self::of(true, true, true)
+    };
+    pub(super) const CONTESTS: Self = Self {
+        has_contests: true,
+        ..Self::of(false, false, false)
+    };
     pub(super) const CLIENTS: Self = Self::of(true, false, false);
     pub(super) const TURNS: Self = Self::of(false, true, false);
     pub(super) const RIVALS: Self = Self::of(false, false, true);
@@ -83,6 +95,7 @@ impl Workloads {
             has_clients,
             has_turns,
             has_rivals,
+            has_contests: false,
         }
     }
 }

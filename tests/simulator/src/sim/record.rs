@@ -35,6 +35,12 @@ impl Simulation {
         outputs: &[Output],
         changes: &WriteBatch,
     ) -> (LoggedEvents, ChangedRows) {
+        self.record_plans(node);
+        for (table, key, value) in changes.iter() {
+            if let (Table::Dotlog, Some(value)) = (table, value) {
+                self.record_chosen(&decode(key, value));
+            }
+        }
         for output in outputs {
             match output {
                 Output::Written {
@@ -198,7 +204,9 @@ impl Simulation {
         let operation = attempt.operation;
         if let Sending::Changes(changes) = &written.sending {
             for change in changes {
-                self.record_change(operation, change);
+                if !self.planned.has(ticket) || self.ledger.entry(change.event.dot).is_none() {
+                    self.record_change(operation, change);
+                }
             }
         } else if written.repeated {
             self.coverage.count("a vnode recognised a retry");
@@ -212,7 +220,7 @@ impl Simulation {
         }
     }
 
-    fn record_change(&mut self, operation: usize, change: &Change) {
+    pub(super) fn record_change(&mut self, operation: usize, change: &Change) {
         let Change { event, delta } = change;
         if event.operation.is_none() {
             self.record_internal_event(change);
@@ -301,7 +309,7 @@ impl Simulation {
     /// Records an event that no client asked for. A vnode cancelled a duplicate increment, removed
     /// a share that had been reset, removed an alias or wrote an archive; or an operator or a
     /// proposer wrote.
-    fn record_internal_event(&mut self, change: &Change) {
+    pub(super) fn record_internal_event(&mut self, change: &Change) {
         if self.ledger.entry(change.event.dot).is_none() {
             let is_share = change.event.row.leaf() == Leaf::Share;
             let strong = change.event.row.strong();

@@ -25,6 +25,7 @@ pub(crate) enum Caller {
     Expiring(usize),
     Turn(usize),
     Rival(usize),
+    Contestant(usize),
     /// With the number of the write.
     DocumentWriter(usize),
     Finder {
@@ -172,7 +173,9 @@ impl Simulation {
 
     pub(crate) fn wake(&mut self, caller: Caller) {
         match caller {
-            Caller::Client(_) | Caller::Turn(_) | Caller::Rival(_) if self.is_lull() => {
+            Caller::Client(_) | Caller::Turn(_) | Caller::Rival(_) | Caller::Contestant(_)
+                if self.is_lull() =>
+            {
                 let pause = self.plan.lull.end - self.queue.now() + self.up_to(50 * MS);
                 self.wake_after(caller, pause);
             }
@@ -180,6 +183,7 @@ impl Simulation {
             Caller::Strong(client) => self.wake_strong_client(client),
             Caller::Expiring(client) => self.wake_expiring_client(client),
             Caller::Turn(key) => self.wake_turn(key),
+            Caller::Contestant(index) => self.wake_contestant(index),
             Caller::Rival(rival) => self.wake_rival(rival),
             Caller::Lease(client) => self.wake_contender(client),
             Caller::Watcher(watcher) => self.wake_watcher(watcher),
@@ -200,7 +204,7 @@ impl Simulation {
             ticket,
             ..
         } = sent;
-        let (now, until) = (self.queue.now(), self.deaf_to_clients_until(node));
+        let (now, until) = (self.queue.now(), self.nodes[node].paused_until);
         if until > now {
             return self.queue.at(until, SimEvent::RequestArrives(sent));
         }
@@ -392,6 +396,7 @@ impl Simulation {
             | Caller::Expiring(_)
             | Caller::Turn(_)
             | Caller::Rival(_)
+            | Caller::Contestant(_)
             | Caller::Lease(_)
             | Caller::Timed(_) => self.end_call_attempt(caller, ticket, reply),
             Caller::TimedPoll(index) => self.end_timed_call(index, None),

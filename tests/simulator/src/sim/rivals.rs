@@ -296,6 +296,21 @@ impl Simulation {
         self.ledger.take_violation()
     }
 
+    /// Returns true unless more disks were lost since then than the writes of a key survive.
+    pub(super) fn has_kept_writes_since(&self, since: Instant, has_majority: bool) -> bool {
+        // A write with w = 1 does not survive the loss of its disk.
+        let survives_loss = has_majority
+            && u8::from(self.plan.n) > 1
+            && !self.ledger.has_unknown_loss
+            && !(0..self.nodes.len()).any(|node| self.is_removed(node));
+        let lost_disks = self
+            .nodes
+            .iter()
+            .filter(|node| node.disk_since >= since)
+            .count();
+        self.removing.is_none() && lost_disks <= survives_loss.into()
+    }
+
     fn check_merge(&mut self, index: usize, state: &State) {
         let SharedKey {
             key,
@@ -305,17 +320,7 @@ impl Simulation {
             is_careful,
             ..
         } = &self.rivals.keys[index];
-        // A write with w = 1 does not survive the loss of its disk.
-        let survives_loss = *is_careful
-            && u8::from(self.plan.n) > 1
-            && !self.ledger.has_unknown_loss
-            && !(0..self.nodes.len()).any(|node| self.is_removed(node));
-        let lost_disks = self
-            .nodes
-            .iter()
-            .filter(|node| node.disk_since >= *since)
-            .count();
-        if self.removing.is_none() && lost_disks <= survives_loss.into() {
+        if self.has_kept_writes_since(*since, *is_careful) {
             self.coverage.count("concurrent writes were checked");
             self.ledger.check(&Observation::Merged {
                 key,

@@ -8,6 +8,7 @@ use fastrand::Rng;
 use super::backups::Backups;
 use super::calls::{CallEvent, Calls};
 use super::clients::{Attempt, Client};
+use super::contests::Contests;
 use super::control::ControlMessage;
 use super::coverage::{Coverage, FullSyncs};
 use super::deaths::Timed;
@@ -21,6 +22,7 @@ use super::network::{Call, SimMessage};
 use super::node::{SimNode, wall_ms};
 use super::owners::NodeRing;
 use super::plan::Plan;
+use super::planned::Planned;
 use super::probes::Probe;
 use super::queue::{Instant, MS, Queue, SECOND};
 use super::regions::zone_of;
@@ -64,6 +66,8 @@ pub(crate) struct Simulation {
     pub(crate) expiring: ExpiringClients,
     pub(crate) turns: Turns,
     pub(crate) rivals: Rivals,
+    pub(crate) contests: Contests,
+    pub(crate) planned: Planned,
     pub(crate) finds: Finds,
     pub(crate) contenders: Vec<Contender>,
     pub(crate) acquisitions: Acquisitions,
@@ -133,6 +137,8 @@ pub(crate) enum SimEvent {
     RemovalIsChecked,
     /// An operator resumes the change of the ring if it is paused.
     PauseIsChecked,
+    /// The operator looks for vnodes that wait for the acceptance of a loss.
+    VotersAreChecked,
     /// The initial nodes try to form the cluster.
     SeedsAreAsked,
     /// An operator wipes the node that has formed another cluster.
@@ -223,6 +229,8 @@ impl Simulation {
             expiring: ExpiringClients::default(),
             turns: Turns::default(),
             rivals: Rivals::default(),
+            contests: Contests::default(),
+            planned: Planned::default(),
             finds: Finds::default(),
             contenders: Vec::new(),
             acquisitions: Acquisitions::default(),
@@ -271,6 +279,8 @@ impl Simulation {
         self.start_expiring_clients();
         self.start_turns();
         self.start_rivals();
+        self.start_contests();
+        self.check_voters();
         self.start_finds();
         self.start_contenders();
         self.wake_filler();
@@ -353,6 +363,7 @@ impl Simulation {
         self.phase = RunPhase::Converged;
         self.finish_turns()?;
         self.finish_rivals()?;
+        self.finish_contests()?;
         self.find_without_new_faults()?;
         self.finish_watchers()?;
         self.finish_backups()?;
@@ -422,6 +433,7 @@ impl Simulation {
             SimEvent::CallGoesOn(event) => self.continue_call(event),
             SimEvent::RemovalIsChecked => self.check_removal(),
             SimEvent::PauseIsChecked => self.check_pause(),
+            SimEvent::VotersAreChecked => self.check_voters(),
             SimEvent::SeedsAreAsked => self.ask_seeds(),
             SimEvent::ForeignNodeIsWiped => self.wipe_foreign_node(),
             SimEvent::ProgramStarts => self.start_program(),

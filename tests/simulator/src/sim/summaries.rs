@@ -4,7 +4,9 @@ use std::fmt;
 
 use crdt::dots::DotSet;
 use protocol::event::Event;
-use protocol::messages::{Bundle, Cursor, Kept, PeerReply, PeerRequest};
+use protocol::messages::{
+    Bundle, Cursor, Intent, IntentReply, Kept, PeerReply, PeerRequest, Pledge, Question,
+};
 
 /// A summary of a request.
 pub(crate) struct RequestSummary<'a>(pub(crate) &'a PeerRequest);
@@ -69,6 +71,14 @@ impl fmt::Display for RequestSummary<'_> {
             }
             PeerRequest::CompareKeys(keys) => write!(f, "{} groups of keys", keys.groups.len()),
             PeerRequest::Survey(vnode) => write!(f, "survey of {:?}", vnode.partition),
+            PeerRequest::Intent(vnode, call) => {
+                write!(f, "{:?}: ", vnode.partition)?;
+                match &call.question {
+                    Question::Vote(intent) => write!(f, "vote for {}", IntentSummary(intent)),
+                    Question::VoteAgain(intent) => write!(f, "again {}", IntentSummary(intent)),
+                    question => write!(f, "{question:?}"),
+                }
+            }
             PeerRequest::Turn(turn) => write!(f, "{turn:?}"),
             PeerRequest::Journal(copy) => write!(f, "{copy:?}"),
             PeerRequest::Examine(examine) => {
@@ -121,7 +131,22 @@ impl fmt::Display for ReplySummary<'_> {
             PeerReply::Relayed(acked) => write!(f, "relayed, acked by {acked:?}"),
             PeerReply::KeysCompared(groups) => write!(f, "{} compared groups", groups.len()),
             PeerReply::Surveyed(holdings) => write!(f, "{holdings:?}"),
-            PeerReply::Consent(clock) => write!(f, "consent at {clock:?}"),
+            PeerReply::Intent(IntentReply::Report(report)) => {
+                let Pledge {
+                    promised,
+                    intent,
+                    may_have_forgotten,
+                } = &report.pledge;
+                let intent = IntentSummary(intent);
+                write!(
+                    f,
+                    "pledged {promised:?}, {intent}, forgotten: {may_have_forgotten}"
+                )
+            }
+            PeerReply::Intent(reply) => write!(f, "{reply:?}"),
+            PeerReply::Consent(clock) | PeerReply::LastConsent(clock) => {
+                write!(f, "consent at {clock:?}")
+            }
             PeerReply::Journal(rows) => write!(f, "journal of {:?}", rows.events),
             PeerReply::Refused(refusal) => write!(f, "refused: {refusal:?}"),
         }
@@ -160,4 +185,20 @@ fn bundle(bundle: &Bundle, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 fn ranges(dots: &DotSet, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     dots.ranges()
         .try_for_each(|(actor, a, b)| write!(f, " {actor}·{a}..={b}"))
+}
+
+struct IntentSummary<'a>(&'a Intent);
+
+impl fmt::Display for IntentSummary<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (term, sequence) = self.0.ballot;
+        let needs = self.0.needs.len();
+        write!(
+            f,
+            "intent {}.{}.{sequence}, needs {needs}",
+            term.number, term.node
+        )?;
+        let mut events = self.0.changes.events.iter();
+        events.try_for_each(|event| write!(f, ", {}", EventSummary(event)))
+    }
 }

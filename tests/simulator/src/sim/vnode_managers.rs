@@ -4,7 +4,7 @@
 use std::cell::OnceCell;
 
 use protocol::disk_space::RoomGauge;
-use protocol::messages::Refusal;
+use protocol::messages::{Change, Refusal};
 use protocol::repair::hints::Hints;
 use protocol::server::Statistics;
 use protocol::shards::{Dispatcher, Shard};
@@ -174,6 +174,10 @@ impl VnodeManagers {
 
     pub(crate) fn vnodes(&self) -> impl Iterator<Item = &Vnode> {
         self.shards.iter().flat_map(VnodeManager::vnodes)
+    }
+
+    pub(crate) fn planned_changes(&self) -> impl Iterator<Item = (Option<u64>, &[Change])> {
+        self.shards.iter().flat_map(VnodeManager::planned_changes)
     }
 
     /// Returns the vnodes that do not vote on strong keys yet.

@@ -35,13 +35,15 @@ pub enum World {
     FullDisks,
     /// Owners that compete to propose the states of strong keys and leases.
     Proposers,
+    /// Conditional writes that race for documents, beside any fault.
+    Contests,
     /// Restores that are interrupted and continued.
     Jobs,
 }
 
 impl World {
     /// The small families.
-    pub const SMALL: [Self; 8] = [
+    pub const SMALL: [Self; 9] = [
         Self::Duplicates,
         Self::Backlogs,
         Self::Truncations,
@@ -49,6 +51,7 @@ impl World {
         Self::Lifetimes,
         Self::FullDisks,
         Self::Proposers,
+        Self::Contests,
         Self::Jobs,
     ];
 
@@ -57,7 +60,8 @@ impl World {
     #[must_use]
     pub fn small(seed: u64) -> Self {
         match seed % 40 {
-            0..14 => Self::Duplicates,
+            0..10 => Self::Duplicates,
+            10..14 => Self::Contests,
             14..17 => Self::Backlogs,
             17..20 => Self::Truncations,
             20..22 => Self::OldContexts,
@@ -80,6 +84,7 @@ impl World {
             Self::Lifetimes => LIFETIMES,
             Self::FullDisks => FULL_DISKS,
             Self::Proposers => PROPOSERS,
+            Self::Contests => CONTESTS,
             Self::Jobs => JOBS,
         };
         let base = match self {
@@ -105,7 +110,7 @@ impl World {
         plan.workloads = workloads;
         plan.tuning = Tuning::of(&plan, &mut random);
         plan.bits = QBits::new(0).expect("a ring may have one partition");
-        if plan.regions == 1 && plan.widest() > 1 {
+        if plan.regions == 1 && plan.widest() > 1 && !plan.has(Feature::RingChanges) {
             plan.nodes = plan.widest() + usize::from(plan.has(Feature::SloppyWrites));
             plan.initial_nodes = plan.nodes;
         }
@@ -131,7 +136,7 @@ impl World {
             Self::Duplicates | Self::Backlogs | Self::Truncations => 3 * SECOND,
             // The sweep follows a delete after about two seconds.
             Self::Lifetimes if random.u32(..3) > 0 => 3 * SECOND,
-            Self::FullDisks | Self::Proposers => 4 * SECOND,
+            Self::FullDisks | Self::Proposers | Self::Contests => 4 * SECOND,
             _ => 6 * SECOND,
         };
         plan.insert_lull();
@@ -144,6 +149,7 @@ impl World {
         let (turns, rivals, clients) = match self {
             Self::Large => return Workloads::ALL,
             Self::Proposers => return Workloads::default(),
+            Self::Contests => return Workloads::CONTESTS,
             _ if features.has(Feature::Loads) => return Workloads::CLIENTS,
             Self::Duplicates => (6, 2, 2),
             Self::Backlogs => (4, 1, 5),
@@ -176,6 +182,7 @@ impl fmt::Display for World {
             Self::Lifetimes => "lifetimes",
             Self::FullDisks => "full-disks",
             Self::Proposers => "proposers",
+            Self::Contests => "contests",
             Self::Jobs => "jobs",
         })
     }
@@ -276,6 +283,21 @@ const PROPOSERS: Shares = &[
     (Feature::Isolation, 40),
     (Feature::ShortRetryWindow, 15),
     (Feature::Wipes, 10),
+];
+
+const CONTESTS: Shares = &[
+    (Feature::OtherN, 25),
+    (Feature::Pauses, 60),
+    (Feature::ProcessCrashes, 40),
+    (Feature::MachineCrashes, 40),
+    (Feature::Wipes, 20),
+    (Feature::StoreFaults, 10),
+    (Feature::FullDisks, 15),
+    (Feature::RingChanges, 20),
+    (Feature::Regions, 8),
+    (Feature::Clears, 30),
+    (Feature::ShortLogs, 10),
+    (Feature::FinishedReports, 50),
 ];
 
 const JOBS: Shares = &[

@@ -19,7 +19,7 @@ use wire::{Durability, KnockResult};
 pub(super) type StepPeer = (NodeId, Caller);
 
 /// The inputs that wait for the replicas of nodes.
-type Inputs = VecDeque<(NodeId, Input)>;
+pub(super) type Inputs = VecDeque<(NodeId, Input)>;
 
 impl StepCluster {
     /// Hands an input to a node and delivers all messages that follow from it. Returns the outputs
@@ -122,6 +122,9 @@ impl StepCluster {
                     to: (to, caller),
                     reply: NodeReply::Replica(reply),
                 } => {
+                    if self.held.takes_reply(at, (to, caller), &reply) {
+                        continue;
+                    }
                     self.count_bytes(at, to, &reply);
                     let (now, reply) = (self.server_time(to), NodeReply::Replica(reply));
                     let server = &mut self.node_mut(to).server;
@@ -146,13 +149,22 @@ impl StepCluster {
         }
     }
 
-    fn call(&mut self, peer: StepPeer, to: NodeId, request: &NodeRequest, waiting: &mut Inputs) {
+    pub(super) fn call(
+        &mut self,
+        peer: StepPeer,
+        to: NodeId,
+        request: &NodeRequest,
+        waiting: &mut Inputs,
+    ) {
         let (from, caller) = peer;
         let NodeRequest::Replica { request: asked, .. } = request else {
             // Nobody waits for the answer to a hello.
             return;
         };
         if matches!(caller, Caller::Replica(_)) && self.unresponsive.contains(&to) {
+            return;
+        }
+        if self.held.takes_request(peer, to, request) {
             return;
         }
         self.count_bytes(from, to, asked);

@@ -15,6 +15,7 @@
 
 mod contents;
 mod costs;
+mod held;
 mod messages;
 mod operations;
 mod reports;
@@ -45,7 +46,8 @@ use store::MemoryEngine;
 
 pub use contents::StoredEntry;
 pub use costs::Costs;
-pub use operations::{command, dots_of, increment, put};
+pub use held::Message;
+pub use operations::{command, dots_of, increment, prefix, put};
 
 /// The position of all keys on the ring.
 pub const TOKEN: Token = Token(1);
@@ -90,6 +92,7 @@ pub struct StepCluster {
     last_ticket: u64,
     /// The servers' answers to clients, by their tickets.
     answers: BTreeMap<u64, Answer>,
+    held: held::Held,
 }
 
 /// A node: its disk and the machines that run on it.
@@ -201,6 +204,7 @@ impl StepCluster {
             state: None,
             last_ticket: FIRST_TICKET,
             answers: BTreeMap::new(),
+            held: held::Held::default(),
         };
         for id in (1..=nodes).map(NodeId) {
             let engine = MemoryEngine::new();
@@ -324,6 +328,10 @@ impl StepCluster {
     }
 
     fn set_topology(&mut self, node: NodeId) {
+        let policies = Arc::clone(&self.config.initial_conditions.policies);
+        if policies.intents_since_ms.is_some() {
+            self.handle(node, Input::Policies(policies));
+        }
         self.handle(node, Input::StrongScope(self.strong.scope.clone()));
         self.set_ring_of(node, self.ring.clone());
     }

@@ -204,6 +204,16 @@ impl StepCluster {
         }
     }
 
+    /// Lets all nodes choose intents, as those of a new cluster do.
+    pub fn choose_intents(&mut self) {
+        self.set_policies(choosing_intents(0));
+    }
+
+    /// Tells one node, until it restarts, that an upgrade has opened the gate at this time.
+    pub fn open_gate(&mut self, node: NodeId, opened_ms: u64) {
+        self.handle(node, Input::Policies(choosing_intents(opened_ms).into()));
+    }
+
     /// Tells a node that the bucket of [`StepCluster::prefix`] is dropped.
     pub fn drop_bucket(&mut self, node: NodeId) {
         self.handle(
@@ -270,16 +280,28 @@ impl StepCluster {
         at: NodeId,
         operations: Vec<ClientOperation>,
     ) -> Vec<OperationResult> {
-        let now = self.server_time(at);
-        let mut tickets = Vec::new();
-        for operation in operations {
-            let client = self.new_client(Some(Operation));
-            tickets.push(client.ticket);
-            let server = &mut self.node_mut(at).server;
-            server.handle_operation(now, client.ticket, client, operation, &NoCache);
-        }
+        let tickets = Vec::from_iter(operations.into_iter().map(|it| self.hand_in(at, it)));
         let result = |ticket| *self.await_answer(at, ticket).1.expect("it has a result");
         tickets.into_iter().map(result).collect()
+    }
+
+    /// Begins an operation, and lets no time pass. Returns its ticket.
+    pub fn begin_operation(&mut self, at: NodeId, operation: ClientOperation) -> u64 {
+        let ticket = self.hand_in(at, operation);
+        self.settle(at);
+        ticket
+    }
+
+    /// Returns the result of an operation once it has ended.
+    pub fn take_result(&mut self, ticket: u64) -> Option<OperationResult> {
+        Some(*self.answers.remove(&ticket)?.1?)
+    }
+
+    fn hand_in(&mut self, at: NodeId, operation: ClientOperation) -> u64 {
+        let (now, client) = (self.server_time(at), self.new_client(Some(Operation)));
+        let (ticket, server) = (client.ticket, &mut self.node_mut(at).server);
+        server.handle_operation(now, ticket, client, operation, &NoCache);
+        ticket
     }
 
     /// Sends the request of an admin to a node. The cluster must be [`StepCluster::serving`].
@@ -331,6 +353,13 @@ impl StepCluster {
     }
 }
 
+fn choosing_intents(since_ms: u64) -> Policies {
+    Policies {
+        intents_since_ms: Some(since_ms),
+        ..Policies::default()
+    }
+}
+
 fn results_of(outputs: Vec<Output>) -> impl Iterator<Item = Result<Written, WriteError>> {
     outputs.into_iter().filter_map(|output| match output {
         Output::Written { result, .. } => Some(result),
@@ -338,7 +367,9 @@ fn results_of(outputs: Vec<Output>) -> impl Iterator<Item = Result<Written, Writ
     })
 }
 
-fn prefix(n: ReplicaCount, key: &str) -> KeyPrefix {
+/// Returns the prefix of a key with `n` replicas in a bucket of values.
+#[must_use]
+pub fn prefix(n: ReplicaCount, key: &str) -> KeyPrefix {
     KeyPrefix::new(u8::from(n), TOKEN, BucketId(1), key.as_bytes(), b"")
 }
 

@@ -36,8 +36,8 @@ use wire::Key;
 /// # }
 /// ```
 ///
-/// Each change has the conditions that it has alone, and like those they hold
-/// [at one coordinator](crate::Write::only_if_unchanged). If one fails, nothing is written. The
+/// Each change has the conditions that it has alone, and like those they have
+/// [one winner in a region](crate::Write::only_if_current). If one fails, nothing is written. The
 /// error is [`AlreadyExists`](ErrorKind::AlreadyExists), [`NotFound`](ErrorKind::NotFound) or
 /// [`NotCurrent`](ErrorKind::NotCurrent), and has the [key](Error::key). Where several changes can
 /// have that cause, the client reads their documents to find the key. If that read fails or comes
@@ -168,7 +168,7 @@ impl<T> IntoFuture for DocumentBatch<T> {
     fn into_future(self) -> Self::IntoFuture {
         let changes = self.changes.map(|all| all.into_values().collect());
         let save = Save::of_batch(self.target, changes, self.options);
-        Box::pin(save.run_batch(None, || ()))
+        Box::pin(save.run_batch(None))
     }
 }
 

@@ -3,21 +3,16 @@
 //! ```text
 //!   a call hears nothing for 20 ms ──> one ping
 //!   no packet for 30 ms, or for four round trips ──> silent
-//!   it has said goodbye, or its port refuses this client and a witness ──> gone
+//!   it has said goodbye, or its port refuses packets too ──> gone
 //!   any packet ──> neither
 //! ```
 //!
 //! A node answers a ping from memory, and any other packet counts too. So a slow disk, a long queue
 //! or a large page makes no node silent, and the client needs no history of latencies.
 //!
-//! A silent node may only be paused, and carry out its requests later. A write that needs one
-//! coordinator therefore gives it a *grace*. A node that is gone has no process, and gets none.
-//!
-//! A firewall that rejects one client's packets looks like a closed port to that client. So the
-//! next owner is asked to knock at the node, as a *witness*. The port is checked before the node
-//! counts as silent, so that the two waits overlap.
-//!
-//! A firewall that also rejects the packets of the witness looks like a kill, and ends the grace.
+//! A silent node may only be paused, and carry out its requests later. Reads and writes leave it at
+//! once. An administrative request, which may have no id, has some *patience* with such a node, but
+//! none with a node that is gone.
 
 #[cfg(test)]
 mod tests;
@@ -25,7 +20,6 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::KnockResult;
 use ring::{NodeId, mutant};
 
 /// A timer that fires this much too late shows that this process was stopped. Answers may then have
@@ -42,8 +36,6 @@ pub struct Liveness {
     nodes: BTreeMap<NodeId, Contact>,
     /// The nodes that the driver has yet to ping.
     unsent: Vec<NodeId>,
-    /// The knocks that the driver has yet to ask for.
-    knocks: Vec<Knock>,
     has_news: bool,
 }
 
@@ -53,8 +45,6 @@ struct Contact {
     heard: Option<Duration>,
     ping: Option<Ping>,
     silence: Option<Silence>,
-    /// The node that the latest call would ask instead of this one.
-    witness: Option<NodeId>,
 }
 
 #[derive(Debug, Default)]
@@ -65,28 +55,8 @@ struct Ping {
     is_answered: bool,
     /// A call moves to this node as soon as it answers.
     is_awaited: bool,
-    /// `None` unless the node's port has refused a packet since the ping began.
-    refusal: Option<Refusal>,
-}
-
-/// What a witness has said about a refusal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Refusal {
-    NeedsWitness,
-    /// A witness was asked, and has not answered or could not tell.
-    Unconfirmed,
-    Confirmed,
-    /// The node has answered the witness, so only this client is locked out.
-    Refuted,
-}
-
-/// A [`Request::Knock`](crate::Request::Knock) that the driver has to send.
-#[derive(Debug, Clone, Copy)]
-pub struct Knock {
-    /// The node whose port has refused this client.
-    pub node: NodeId,
-    /// The node that gets the request.
-    pub witness: NodeId,
+    /// The node's port has refused a packet since the ping began.
+    is_refused: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -141,11 +111,6 @@ impl Liveness {
         self.unsent.pop()
     }
 
-    /// Returns a knock to ask for. The driver passes its result to [`Self::handle_knock`].
-    pub fn poll_knock(&mut self) -> Option<Knock> {
-        self.knocks.pop()
-    }
-
     /// Returns whether waiting calls must look at their nodes again, and resets that.
     pub fn take_news(&mut self) -> bool {
         std::mem::take(&mut self.has_news)
@@ -170,9 +135,9 @@ impl Liveness {
         let [late_at, overdue_at, reconnected_at, connected_at] =
             [third, patience, handshake, handshake.max(FIRST_HANDSHAKE)]
                 .map(|time| ping.sent.saturating_add(time));
-        let refusal = ping.refusal;
+        let is_refused = ping.is_refused;
         let silent_at = match (link.state, contact.heard) {
-            _ if refusal.is_some() => overdue_at,
+            _ if is_refused => overdue_at,
             (LinkState::Open, _) => overdue_at,
             (LinkState::Connecting | LinkState::AfterGoodbye, Some(_)) => reconnected_at,
             (LinkState::Connecting | LinkState::AfterGoodbye, None) => connected_at,
@@ -184,72 +149,19 @@ impl Liveness {
         if now >= silent_at {
             // The node may have started again since its goodbye, so even a slow handshake is
             // awaited, unless the port refuses it.
-            let has_stopped =
-                link.state == LinkState::AfterGoodbye && (refusal.is_some() || now >= connected_at);
-            let is_gone = has_stopped || refusal == Some(Refusal::Confirmed);
-            self.has_news |= contact.fall_silent(now, is_gone);
+            let has_stopped = link.state == LinkState::AfterGoodbye && now >= connected_at;
+            self.has_news |= contact.fall_silent(now, has_stopped || is_refused);
         }
         let is_gone = contact.silence.is_some_and(|silence| silence.is_gone);
-        let is_decided = is_gone || refusal.is_some_and(Refusal::is_decided);
-        let checks_port = now >= late_at && !is_decided;
+        let checks_port = now >= late_at && !is_gone && !is_refused;
         Some(PingWait { until, checks_port })
     }
 
     /// Records that the port of a pinged node has refused a packet. A refusal is not authenticated,
     /// so it counts only once the node is silent too.
     pub fn handle_refused(&mut self, node: NodeId) {
-        mutant!(RefusedPortIgnored => return);
-        let Some(ping) = self.nodes.get_mut(&node).and_then(Contact::unanswered_ping) else {
-            return;
-        };
-        mutant!(RefusalUnwitnessed => ping.refusal = Some(Refusal::Confirmed));
-        if !ping.refusal.is_some_and(Refusal::is_decided) {
-            ping.refusal = Some(Refusal::NeedsWitness);
-            self.ask_witness(node);
-        }
-    }
-
-    /// Records what a witness has found at a node.
-    pub fn handle_knock(&mut self, now: Duration, node: NodeId, result: KnockResult) {
-        let Some(contact) = self.nodes.get_mut(&node) else {
-            return;
-        };
-        let refusal = contact
-            .unanswered_ping()
-            .and_then(|ping| ping.refusal.as_mut());
-        let Some(refusal) = refusal.filter(|refusal| !refusal.is_decided()) else {
-            return;
-        };
-        match result {
-            KnockResult::Answered => *refusal = Refusal::Refuted,
-            KnockResult::Refused => {
-                *refusal = Refusal::Confirmed;
-                self.has_news |= contact.silence.is_some() && contact.fall_silent(now, true);
-            }
-            KnockResult::Unanswered => {}
-        }
-    }
-
-    /// Makes the first of `others` that is not silent the witness for a node.
-    pub(super) fn name_witness(&mut self, node: NodeId, mut others: impl Iterator<Item = NodeId>) {
-        if let Some(witness) = others.find(|&other| !self.is_silent(other)) {
-            self.nodes.entry(node).or_default().witness = Some(witness);
-            self.ask_witness(node);
-        }
-    }
-
-    fn ask_witness(&mut self, node: NodeId) {
-        let Some(contact) = self.nodes.get_mut(&node) else {
-            return;
-        };
-        if let Some(witness) = contact.witness
-            && let Some(ping) = contact.unanswered_ping()
-            && ping.refusal == Some(Refusal::NeedsWitness)
-        {
-            ping.refusal = Some(Refusal::Unconfirmed);
-            self.knocks.push(Knock { node, witness });
-            // If the witness has died too, its silence makes the calls name another one.
-            self.ping(witness);
+        if let Some(ping) = self.nodes.get_mut(&node).and_then(Contact::unanswered_ping) {
+            ping.is_refused = true;
         }
     }
 
@@ -281,10 +193,10 @@ impl Liveness {
         self.silence(node).is_some()
     }
 
-    /// Returns whether a node is gone, or has been silent for `grace`.
+    /// Returns whether a node is gone, or has been silent for `patience`.
     #[must_use]
-    pub fn is_given_up(&self, now: Duration, node: NodeId, grace: Duration) -> bool {
-        self.given_up_at(node, grace).is_some_and(|at| at <= now)
+    pub fn is_given_up(&self, now: Duration, node: NodeId, patience: Duration) -> bool {
+        self.given_up_at(node, patience).is_some_and(|at| at <= now)
     }
 
     /// Returns the first of `others` that is not silent, once that node has answered both after
@@ -308,15 +220,15 @@ impl Liveness {
         None
     }
 
-    /// Returns when the grace of a silent node ends.
-    pub(super) fn given_up_at(&self, node: NodeId, grace: Duration) -> Option<Duration> {
+    /// Returns when the patience of a silent node ends.
+    pub(super) fn given_up_at(&self, node: NodeId, patience: Duration) -> Option<Duration> {
         let silence = self.silence(node)?;
-        let grace = if silence.is_gone {
+        let patience = if silence.is_gone {
             Duration::ZERO
         } else {
-            grace
+            patience
         };
-        Some(silence.since.saturating_add(grace))
+        Some(silence.since.saturating_add(patience))
     }
 
     pub(super) fn heard(&self, node: NodeId) -> Option<Duration> {
@@ -352,12 +264,6 @@ impl Liveness {
     }
 }
 
-impl Refusal {
-    fn is_decided(self) -> bool {
-        matches!(self, Self::Confirmed | Self::Refuted)
-    }
-}
-
 impl Contact {
     fn unanswered_ping(&mut self) -> Option<&mut Ping> {
         self.ping.as_mut().filter(|ping| !ping.is_answered)
@@ -386,5 +292,5 @@ const SHORTEST_PATIENCE: Duration = Duration::from_millis(30);
 /// How long the first handshake with a node may take. A process that has just started is often
 /// busy, and does not know the round trip yet.
 const FIRST_HANDSHAKE: Duration = Duration::from_millis(250);
-/// A refusal may be lost, and a node that hangs may be killed during its grace.
+/// A refusal may be lost, and a node that hangs may be killed later.
 const PORT_CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::Fate::{Hangs, Killed, Rejected, Runs, Stopped};
-use super::{Knock, Link, LinkState};
+use super::{Link, LinkState};
 use crate::call::tests::write;
 use crate::call::{
-    Access, AttemptReport, Budget, Call, CallSettings, Cause, DEFAULT_GRACE, Decision, Ranking,
-    StopReason,
+    Access, AttemptReport, Budget, Call, CallSettings, Cause, Decision, Ranking, StopReason,
 };
 use crate::mutants::{Mutant, assert_catches};
-use crate::{FailureKind, KnockResult, Mutation, Outcome, Request};
+use crate::{FailureKind, Mutation, Outcome, Request};
 use ring::NodeId;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const C: NodeId = NodeId(3);
+const REFUSAL: Cause = Cause::Failed(FailureKind::NotCurrent);
 const NODES: [NodeId; 3] = [A, B, C];
 
 /// How a node treats pings. No node answers the request itself.
@@ -42,9 +42,6 @@ struct Client {
     /// When each open ping was sent, and when its timer is due.
     pings: BTreeMap<NodeId, (Duration, Duration)>,
     pings_sent: u32,
-    /// The answers of witnesses, each with its time and the node that it is about.
-    knocks: Vec<(Duration, NodeId, KnockResult)>,
-    witnesses: Vec<NodeId>,
 }
 
 fn ms(ms: u64) -> Duration {
@@ -52,13 +49,12 @@ fn ms(ms: u64) -> Duration {
 }
 
 impl Client {
-    fn new(fates: [Fate; 3], is_exact: bool, grace: Duration) -> Self {
+    fn new(fates: [Fate; 3], is_exact: bool) -> Self {
         let (mut ranking, mut budget) = (Ranking::default(), Budget::new(Duration::ZERO));
         let settings = CallSettings {
             access: Access::Write,
             timeout: Duration::from_secs(300),
             max_retries: 10,
-            grace,
             may_hedge: false,
             is_large: false,
         };
@@ -80,13 +76,11 @@ impl Client {
             call,
             pings: BTreeMap::new(),
             pings_sent: 0,
-            knocks: Vec::new(),
-            witnesses: Vec::new(),
         }
     }
 
     fn plain(fates: [Fate; 3]) -> Self {
-        Self::new(fates, false, DEFAULT_GRACE)
+        Self::new(fates, false)
     }
 
     /// Returns the next hedge within ten seconds, with its time in milliseconds.
@@ -102,7 +96,6 @@ impl Client {
                 .clone()
                 .into_iter()
                 .for_each(|ping| self.drive(ping));
-            self.drive_knocks();
             if self.ranking.liveness.take_news() || self.call.poll_timeout() <= Some(now) {
                 let (ranking, budget) = (&mut self.ranking, &mut self.budget);
                 if let Some(hedge) = self.call.handle_timeout(now, &NODES, ranking, budget) {
@@ -119,24 +112,6 @@ impl Client {
 
     fn fate(&self, node: NodeId) -> Fate {
         self.fates[usize::try_from(node.0 - 1).unwrap()]
-    }
-
-    fn drive_knocks(&mut self) {
-        let now = self.now;
-        while let Some(Knock { node, witness }) = self.ranking.liveness.poll_knock() {
-            self.witnesses.push(witness);
-            let (took, result) = match self.fate(node) {
-                Runs | Rejected => (ms(2), KnockResult::Answered),
-                Killed => (ms(51), KnockResult::Refused),
-                Hangs | Stopped => (ms(51), KnockResult::Unanswered),
-            };
-            if self.fate(witness) == Runs {
-                self.knocks.push((now + took, node, result));
-            }
-        }
-        for (_, node, result) in self.knocks.extract_if(.., |(at, ..)| *at <= now) {
-            self.ranking.liveness.handle_knock(now, node, result);
-        }
     }
 
     fn drive(&mut self, (node, (sent, due)): (NodeId, (Duration, Duration))) {
@@ -163,7 +138,10 @@ impl Client {
     }
 
     fn fail(&mut self, node: NodeId, cause: Cause, outcome: Outcome) -> Option<Decision> {
-        let mut report = AttemptReport::new(node, cause, outcome);
+        self.report(AttemptReport::new(node, cause, outcome))
+    }
+
+    fn report(&mut self, mut report: AttemptReport) -> Option<Decision> {
         let (liveness, budget) = (&self.ranking.liveness, &mut self.budget);
         (self.call).handle_failure(self.now, &mut report, 3, liveness, budget, 0.5)
     }
@@ -171,51 +149,13 @@ impl Client {
 
 #[test]
 fn a_write_leaves_a_silent_node_without_any_budget() {
-    // A witness has answered its ping before the write moves there.
-    for (fate, at) in [(Hangs, 51), (Killed, 50), (Rejected, 50)] {
-        assert_eq!(Client::plain([fate, Runs, Runs]).hedge(), Some((B, at)));
+    for is_conditional in [false, true] {
+        for fate in [Hangs, Killed, Rejected] {
+            let hedge = Client::new([fate, Runs, Runs], is_conditional).hedge();
+            assert_eq!(hedge, Some((B, 51)));
+        }
     }
-}
-
-#[test]
-fn only_a_node_that_may_still_run_gets_the_grace() {
-    let hedge = |fate, grace| Client::new([fate, Runs, Runs], true, grace).hedge();
-    assert_eq!(hedge(Hangs, DEFAULT_GRACE), Some((B, 1_051)));
-    assert_eq!(hedge(Hangs, ms(300)), Some((B, 351)));
-    assert_eq!(hedge(Hangs, Duration::MAX), None);
-    assert_eq!(hedge(Killed, DEFAULT_GRACE), Some((B, 81)));
-    assert_eq!(hedge(Stopped, DEFAULT_GRACE), Some((B, 271)));
-}
-
-#[test]
-fn a_refusal_that_the_next_owner_refutes_leaves_the_grace() {
-    assert_catches(Mutant::RefusalUnwitnessed, || {
-        let mut client = Client::new([Rejected, Runs, Runs], true, DEFAULT_GRACE);
-        client.hedge() == Some((B, 1_050)) && client.witnesses == [B]
-    });
-}
-
-#[test]
-fn a_witness_that_hangs_is_replaced() {
-    let mut client = Client::new([Killed, Hangs, Runs], true, DEFAULT_GRACE);
-    let (node, at) = client.hedge().unwrap();
-    assert!(node == C && at < 400, "{node} {at}");
-}
-
-#[test]
-fn a_node_that_is_killed_while_it_hangs_loses_the_rest_of_its_grace() {
-    let mut client = Client::new([Hangs, Runs, Runs], true, DEFAULT_GRACE);
-    assert_eq!(client.hedge_before(ms(400)), None);
-    client.fates[0] = Killed;
-    assert!(client.hedge_before(ms(600)).is_some());
-}
-
-#[test]
-fn a_node_that_answers_within_its_grace_keeps_the_write() {
-    let mut client = Client::new([Hangs, Runs, Runs], true, DEFAULT_GRACE);
-    assert_eq!(client.hedge_before(ms(900)), None);
-    client.fates = [Runs; 3];
-    assert_eq!(client.hedge(), None);
+    assert_eq!(Client::plain([Stopped, Runs, Runs]).hedge(), Some((B, 81)));
 }
 
 #[test]
@@ -261,22 +201,37 @@ fn a_client_that_was_paused_blames_no_node() {
 }
 
 #[test]
-fn a_refusal_beside_a_silent_node_ends_the_call_with_an_unknown_outcome() {
-    let mut client = Client::new([Killed, Runs, Runs], true, DEFAULT_GRACE);
+fn only_a_final_refusal_settles_an_attempt_at_a_silent_node() {
+    assert_catches(Mutant::RefusalBelieved, || {
+        let outcomes = [(false, Outcome::MaybeApplied), (true, Outcome::NotApplied)];
+        outcomes.into_iter().all(|(is_final, outcome)| {
+            let mut client = Client::new([Killed, Runs, Runs], true);
+            client.hedge().unwrap();
+            let decision = client.report(AttemptReport {
+                is_final,
+                ..AttemptReport::new(B, REFUSAL, Outcome::NotApplied)
+            });
+            decision == Some(Decision::Stop(StopReason::Final)) && client.call.outcome() == outcome
+        })
+    });
+}
+
+#[test]
+fn the_refusal_of_a_first_try_is_asked_for_again_beside_a_hedge_in_doubt() {
+    let mut client = Client::new([Hangs, Runs, Runs], true);
     client.hedge().unwrap();
-    let refusal = Cause::Failed(FailureKind::NotCurrent);
-    let decision = client.fail(B, refusal, Outcome::NotApplied);
-    assert_eq!(decision, Some(Decision::Stop(StopReason::Final)));
-    assert_eq!(client.call.outcome(), Outcome::MaybeApplied);
+    client.ranking.liveness.handle_heard(client.now, A);
+    assert_eq!(client.fail(B, Cause::NoAnswer, Outcome::MaybeApplied), None);
+    let decision = client.fail(A, REFUSAL, Outcome::NotApplied);
+    assert!(matches!(decision, Some(Decision::Retry { .. })));
 }
 
 #[test]
 fn a_hedge_whose_node_dies_too_is_hedged_again() {
     let mut client = Client::plain([Killed, Runs, Runs]);
-    assert_eq!(client.hedge(), Some((B, 50)));
+    assert_eq!(client.hedge(), Some((B, 51)));
     client.fates = [Killed, Killed, Runs];
-    // B is already being pinged as a witness, so only `EARLIEST_WRITE_HEDGE` has to pass.
-    assert_eq!(client.hedge(), Some((C, 90)));
+    assert_eq!(client.hedge(), Some((C, 102)));
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //!
 //! A write that needs one coordinator does not go by the failures of other calls, because other
 //! clients have not seen them. It asks the first owner, which refuses at once if it cannot serve.
-//! It passes over only a node that the client cannot reach.
+//! It passes over only a node that the client cannot reach, or that has left it without any answer.
 //!
 //! A node whose disk hangs fails a call only after a long timeout. Its answer is overdue much
 //! earlier: after several times the usual latency, which is measured separately for reads and
@@ -75,12 +75,11 @@ impl Default for Ranking {
 
 impl Ranking {
     /// Orders the nodes that could serve a request, the best one first. `near` are those that the
-    /// client prefers for their zone, and `grace` is that of a write that needs one coordinator.
+    /// client prefers for their zone.
     pub fn order_for(
         &self,
         now: Duration,
         request: &Request,
-        grace: Duration,
         near: &[NodeId],
         nodes: &mut [NodeId],
     ) {
@@ -88,11 +87,9 @@ impl Ranking {
             // The first owner usually is the proposer.
             _ if matches!(request, Request::Strong(_)) => self.order_for_write(now, true, nodes),
             (_, Some(write)) if needs_one_coordinator(write) => nodes.sort_by_key(|&node| {
-                let is_passed_over =
-                    |node: &NodeHealth| node.is_unreachable || (node.is_avoided && grace.is_zero());
-                let is_given_up = self.liveness.is_given_up(now, node, grace);
+                let is_passed_over = |node: &NodeHealth| node.is_unreachable || node.is_stuck(now);
                 (
-                    is_given_up,
+                    self.liveness.is_silent(node),
                     self.nodes.get(&node).is_some_and(is_passed_over),
                 )
             }),
@@ -235,12 +232,11 @@ impl Ranking {
     }
 
     fn trouble(&self, now: Duration, node: NodeId) -> Trouble {
-        let stuck = self.nodes.get(&node).and_then(|node| node.stuck);
         if self.liveness.is_silent(node) {
             Trouble::Silent
         } else if self.is_avoided(node) {
             Trouble::Avoided
-        } else if stuck.is_some_and(|at| now.saturating_sub(at) < STUCK_COUNTS)
+        } else if self.nodes.get(&node).is_some_and(|node| node.is_stuck(now))
             || self.reads.is_stalled(now, node)
             || self.writes.is_stalled(now, node)
         {
@@ -252,6 +248,11 @@ impl Ranking {
 }
 
 impl NodeHealth {
+    fn is_stuck(&self, now: Duration) -> bool {
+        self.stuck
+            .is_some_and(|at| now.saturating_sub(at) < STUCK_COUNTS)
+    }
+
     /// Returns the pause before the next probe.
     fn count_failure(&mut self) -> Duration {
         let pause = FIRST_PROBE.saturating_mul(1 << self.failures.min(10));

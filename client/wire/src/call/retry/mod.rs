@@ -13,9 +13,9 @@
 //! machine pauses before a retry when it has asked every owner, or when the policy says so:
 //! exponential backoff with full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
 //!
-//! A write that needs one coordinator departs from the policy at a node that is only busy. Other
-//! writers of its key may get through there, so the write stays: for its grace if the node is
-//! overloaded, and until its deadline if the client is over its quota.
+//! A conditional write departs from the policy at a node that is only busy. Any other owner would
+//! have to take the term from that node, which adds to its work. So the write stays: for a second
+//! if the node is overloaded, and until its deadline if the client is over its quota.
 
 mod budget;
 mod policy;
@@ -55,7 +55,7 @@ pub(in crate::call) struct RetryState {
     /// How often in a row the same node was asked again.
     repeats: u32,
     /// How long the call stays with an overloaded node. Zero unless it needs one coordinator.
-    grace: Duration,
+    patience: Duration,
     /// The busy node that the call stays with.
     stay: Option<Stay>,
     /// Whether two nodes were asked at the same time.
@@ -71,7 +71,7 @@ pub(in crate::call) struct RetryState {
 #[derive(Debug, Clone, Copy)]
 struct Stay {
     node: NodeId,
-    /// When the grace ends. `None` for a quota, which says nothing about the node's health.
+    /// When the patience ends. `None` for a quota, which says nothing about the node's health.
     until: Option<Duration>,
 }
 
@@ -80,9 +80,8 @@ struct Stay {
 pub struct AttemptTiming {
     /// How long the attempt may take.
     pub timeout: Duration,
-    /// The attempt fails unsent if its node has been silent for this long. `None` if the attempt
-    /// must wait for its node, because no other is left.
-    pub grace: Option<Duration>,
+    /// Another node is left, so the attempt fails unsent if its own is silent.
+    pub has_choice: bool,
     /// The node is given up already, so the request is sent only if it answers a ping.
     pub awaits_ping: bool,
     /// When the call began.
@@ -102,7 +101,7 @@ impl AttemptTiming {
     pub fn of_read(now: Duration, timeout: Duration) -> Self {
         Self {
             timeout,
-            grace: None,
+            has_choice: false,
             awaits_ping: false,
             started: now,
             tried_before: Duration::ZERO,
@@ -138,6 +137,8 @@ pub struct AttemptReport {
     /// The connection has ended, or the node is silent. A retry then replaces the work of the
     /// attempt instead of adding to it, so the budget does not pay.
     pub is_node_lost: bool,
+    /// The refusal holds for all attempts of the write, also for those in doubt.
+    pub is_final: bool,
 }
 
 impl AttemptReport {
@@ -153,6 +154,7 @@ impl AttemptReport {
             is_starting: false,
             is_over_quota: false,
             is_node_lost: false,
+            is_final: false,
         }
     }
 
@@ -164,8 +166,14 @@ impl AttemptReport {
             is_lagging: failure.code == Some(FailureCode::LAGGING),
             is_starting: failure.code == Some(FailureCode::STARTING),
             is_over_quota: failure.code == Some(FailureCode::OVER_QUOTA),
+            is_final: failure.is_final,
             ..Self::new(node, Cause::Failed(failure.kind), failure.outcome)
         }
+    }
+
+    /// Returns whether the condition of a write has failed.
+    pub(in crate::call) fn is_refusal(&self) -> bool {
+        self.cause == Cause::Failed(FailureKind::NotCurrent)
     }
 
     /// Returns whether a bounded counter is too low in total. The node then gives no time to wait.
@@ -223,7 +231,7 @@ impl RetryState {
             asked: Vec::new(),
             same_again: None,
             repeats: 0,
-            grace: Duration::ZERO,
+            patience: Duration::ZERO,
             stay: None,
             was_hedged: false,
             was_late: false,
@@ -246,8 +254,8 @@ impl RetryState {
     }
 
     /// Keeps the call at a busy node. The rest of the timeout is left for other owners.
-    pub(in crate::call) fn set_grace(&mut self, grace: Duration) {
-        self.grace = grace.min(third_of(self.deadline.saturating_sub(self.started)));
+    pub(in crate::call) fn stay_with_busy_node(&mut self) {
+        self.patience = super::PATIENCE.min(third_of(self.deadline.saturating_sub(self.started)));
     }
 
     /// Reports the outcomes of attempts as those of a write, although they are retried like reads.
@@ -301,6 +309,11 @@ impl RetryState {
                 self.duplicate_at = now.saturating_add(PAUSE_BEFORE_DUPLICATE);
             }
         }
+    }
+
+    /// Records that no attempt of the write has been applied, or ever will be.
+    pub(in crate::call) fn handle_final_refusal(&mut self) {
+        self.outcome = Outcome::NotApplied;
     }
 
     /// Records that the call no longer waits for an unanswered attempt.
@@ -391,13 +404,13 @@ impl RetryState {
     pub(in crate::call) fn timing(&self, now: Duration) -> AttemptTiming {
         AttemptTiming {
             timeout: self.attempt_timeout(now),
-            grace: None,
+            has_choice: false,
             awaits_ping: false,
             started: self.started,
             tried_before: self.tried_before,
             may_be_applied: self.outcome != Outcome::NotApplied,
             insists: false,
-            is_unthrottled: !self.grace.is_zero(),
+            is_unthrottled: !self.patience.is_zero(),
         }
     }
 
@@ -436,7 +449,7 @@ impl RetryState {
             report.cause,
             Cause::Failed(FailureKind::Overloaded) | Cause::QueueFull
         );
-        if self.grace.is_zero() || !is_busy || report.is_starting {
+        if self.patience.is_zero() || !is_busy || report.is_starting {
             return None;
         }
         let node = report.node;
@@ -444,7 +457,7 @@ impl RetryState {
             _ if report.is_over_quota => None,
             // Refusals for the quota also fill the client's own queue.
             Some(stay) if stay.until.is_some() || report.cause == Cause::QueueFull => stay.until,
-            Some(_) | None => Some(now.saturating_add(self.grace)),
+            Some(_) | None => Some(now.saturating_add(self.patience)),
         };
         if until.is_some_and(|until| until <= now) {
             // The pauses have grown for this node, and not for the next one.

@@ -174,6 +174,7 @@ fn failure() -> Response {
         retry_after_ms: 0,
         code: None,
         key: None,
+        is_final: false,
     })
 }
 

@@ -284,8 +284,7 @@ impl<'a> Writing<'a> {
             .get(name)
             .is_some_and(is_recent)
         {
-            // The state serves only a warning, so the write needs no single coordinator.
-            match write().return_value().grace(Duration::ZERO).await {
+            match write().return_value().await {
                 Err(error) if error.kind() == ErrorKind::Denied => {}
                 written => return written,
             }

@@ -44,6 +44,11 @@ pub struct Command {
     pub keeps_results: bool,
     /// Whether the quorum includes other owners, so that the vnode can ask for a clock query.
     pub can_hear: bool,
+    /// Whether the write needs a majority of its owners, and no stand-in counts.
+    pub has_majority: bool,
+    /// The first dot of the changes that this try has last proposed in an intent, which may still
+    /// be chosen.
+    pub proposed: Option<Dot>,
     /// Whether other owners with full disks would keep new data from reaching the quorum.
     pub lacks_space: bool,
     /// Whether the command restores a backup, whose siblings may be beyond the limits of a put.
@@ -220,6 +225,8 @@ impl Command {
             read_back: None,
             keeps_results: false,
             can_hear: false,
+            has_majority: false,
+            proposed: None,
             lacks_space: false,
             is_restore: false,
             heard: None,
@@ -287,7 +294,19 @@ impl Command {
                 if path.names().is_empty())
         };
         let mut targets = self.targets.iter();
-        self.read_back.is_some() || targets.any(|it| it.has_condition() || deletes_map(it))
+        // The siblings that a put has met promise no order.
+        let has_result = self.read_back.is_some() && !self.targets.iter().all(Target::adds_sibling);
+        has_result || targets.any(|it| it.has_condition() || deletes_map(it))
+    }
+
+    /// Returns true if a majority must choose the command's outcome before it is applied. A restore
+    /// has its keys to itself, and bounded counters are protected by their rights.
+    pub(crate) fn needs_intent(&self) -> bool {
+        let mut edits = self.targets.iter().flat_map(|target| &target.edits);
+        self.has_majority
+            && self.needs_turn()
+            && !self.is_restore
+            && !edits.any(|edit| matches!(edit.action, Action::Bounded(_)))
     }
 
     /// Returns true if any edit removes the owners' current versions, regardless of a context.
@@ -323,15 +342,6 @@ impl Command {
         };
         let is_delete = matches!(&target.edits[..], [edit] if edit.action.is_of_range());
         is_delete && target.is_blind() && !target.has_condition()
-    }
-
-    /// Returns true if the command increments a field of a map that expires as a whole.
-    pub(crate) fn counts_in_expiring_map(&self) -> bool {
-        let mut edits = self.targets.iter().flat_map(|target| &target.edits);
-        self.has_lifetimes()
-            && edits.any(|edit| {
-                matches!(edit.action, Action::Increment(_)) && !edit.path.names().is_empty()
-            })
     }
 
     /// Records when the vnode manager starts the command. The node may have been paused since the
@@ -406,6 +416,17 @@ impl Target {
 
     pub(crate) fn has_condition(&self) -> bool {
         self.only_if_current || !self.requirements.is_empty()
+    }
+
+    /// Returns true if the only edit puts a value beside the concurrent ones.
+    fn adds_sibling(&self) -> bool {
+        matches!(
+            &self.edits[..],
+            [FieldEdit {
+                action: Action::Put(_),
+                ..
+            }]
+        ) && self.siblings != Siblings::Latest
     }
 
     /// Returns true if any edit writes a version.

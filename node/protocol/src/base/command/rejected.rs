@@ -56,6 +56,8 @@ pub enum Rejected {
     KeyTooLarge,
     /// This vnode lacks events of other owners that the write depends on.
     OwnersDiffer,
+    /// This owner cannot have a conditional write chosen now, or too few others have voted in time.
+    NoVotes,
     /// The data type does not support the change.
     NotOfKind,
     /// There is too little free disk space: see [`Room`](crate::base::disk_space::Room).
@@ -86,4 +88,40 @@ pub enum Rejected {
     /// This node may have lost its own changes to a bounded counter, and must first catch up with
     /// the owner `waits_for`.
     NotWhole { waits_for: NodeId },
+}
+
+impl Rejected {
+    /// Returns true if the refusal says nothing about the state of the write's keys, so that the
+    /// same write may succeed later or at another owner.
+    pub(crate) fn is_about_this_owner(self) -> bool {
+        match self {
+            Self::TooLate { .. }
+            | Self::TimeUnknown
+            | Self::Unheard
+            | Self::StillCopying
+            | Self::TooManyRecords { .. }
+            | Self::OwnersDiffer
+            | Self::NoVotes
+            | Self::DiskFull
+            | Self::OwnersFull
+            | Self::OutOfReach { .. }
+            | Self::NotWhole { .. } => true,
+            Self::TooManySiblings { .. }
+            | Self::SiblingsTooLarge { .. }
+            | Self::TooManyBytes
+            | Self::TooManyRows { .. }
+            | Self::RewritesTooMuch { .. }
+            | Self::ExpiredSinceFirstTry
+            | Self::OperationReused
+            | Self::CounterOverflow
+            | Self::NotCurrent
+            | Self::KeyMissing
+            | Self::ValueExpires
+            | Self::CounterChanged
+            | Self::OldContext
+            | Self::KeyTooLarge
+            | Self::NotOfKind
+            | Self::Insufficient { .. } => false,
+        }
+    }
 }

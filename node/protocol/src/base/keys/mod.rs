@@ -48,7 +48,7 @@ use ring::{BucketId, PartitionId, QBits, ReplicaCount, Token, VnodeId};
 pub use tables::{
     Bounds, catch_up_key, catch_up_key_beside, checkpoint_key, checkpoint_range, cleared_key,
     cleared_range, damaged_key, dot_of_event_key, dots_of_event_keys, duplicate_key,
-    duplicate_range, event_key, full_sync_key, missing_causes_key, record_key,
+    duplicate_range, event_key, full_sync_key, missing_causes_key, pledge_key, record_key,
     record_of_duplicate_key, row_of_cleared_key, settling_key, successor, summary_key, vnode_end,
     vnode_of_checkpoint, vnode_prefix, voter_key, voter_range,
 };

@@ -108,6 +108,11 @@ pub fn voter_range() -> Bounds {
     (b"voter".to_vec(), b"votes".to_vec())
 }
 
+/// The key of a vnode's pledge.
+pub fn pledge_key(vnode: VnodeId) -> Vec<u8> {
+    [&b"pledge"[..], &vnode_prefix(vnode)].concat()
+}
+
 /// The key of the marker that an operation was applied more than once.
 pub fn duplicate_key(vnode: VnodeId, op: OpId) -> Vec<u8> {
     [DUPLICATE, &record_key(vnode, op)].concat()

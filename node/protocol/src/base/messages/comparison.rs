@@ -135,4 +135,7 @@ pub struct Holdings {
     /// once.
     #[serde(with = "encoded")]
     pub duplicates: DotSet,
+    /// The actors of the intents that the vnode plans or holds, each as its node and nonce.
+    #[serde(default)]
+    pub intent_actors: Vec<(u64, u64)>,
 }

@@ -20,13 +20,15 @@
 //! | [`StrongCall`] | [`PeerReply::Strong`] | strong keys: surveys, votes, forwarded commands |
 //! | [`CopyJournal`] | [`PeerReply::Journal`] | watches: which rows events have changed |
 //! | [`PeerRequest::Survey`] | [`PeerReply::Surveyed`] | folds: the state of a node's vnode |
-//! | [`Turn`] | [`PeerReply::Consent`] | conditional writes: asks for the turn to apply them |
+//! | [`IntentCall`] | [`PeerReply::Intent`] | conditional writes: surveys, claims and votes |
+//! | [`Turn`] | [`PeerReply::Consent`] | conditional writes before the gate: asks for the turn |
 
 pub mod codec;
 mod comparison;
 mod encoded;
 mod excerpt;
 mod full_sync;
+mod intents;
 mod key_comparison;
 mod need;
 mod page_limit;
@@ -52,6 +54,7 @@ pub use comparison::{
 pub(crate) use excerpt::Ends;
 pub use excerpt::{EntryCount, Excerpt};
 pub use full_sync::{Cursor, Page, Run, Sync};
+pub use intents::{Intent, IntentCall, IntentReply, Pledge, Question, Report, Term};
 pub(crate) use key_comparison::hash_of_clock;
 pub use key_comparison::{CompareKeys, GroupReply, KeyGroup};
 pub use need::Need;
@@ -111,6 +114,8 @@ pub enum PeerRequest {
     CompareKeys(CompareKeys),
     /// Asks for the turn in a vnode.
     Turn(Turn),
+    /// Concerns the intents of a vnode.
+    Intent(VnodeId, Box<IntentCall>),
 }
 
 impl PeerRequest {
@@ -162,6 +167,10 @@ pub enum PeerReply {
     KeysCompared(Vec<(usize, GroupReply)>),
     /// Answers [`PeerRequest::Turn`], with the clock after the last write of the sender's turn.
     Consent(#[serde(with = "encoded")] Clock),
+    /// Answers [`PeerRequest::Intent`].
+    Intent(IntentReply),
+    /// Like [`PeerReply::Consent`], from a node that chooses intents. The asker does so too then.
+    LastConsent(#[serde(with = "encoded")] Clock),
 }
 
 impl PeerReply {

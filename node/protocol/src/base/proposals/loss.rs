@@ -53,7 +53,12 @@ impl AcceptedLoss {
     /// Returns true if the consent has not expired and is newer than the `promised` claim. A later
     /// claim implies a later loss, which the operator has not accepted.
     pub(crate) fn covers(self, promised: Claim, wall_ms: u64) -> bool {
-        promised.term < self.0 && seconds(wall_ms) < self.0.saturating_add(VALID_SECONDS)
+        promised.term < self.0 && self.is_valid(wall_ms)
+    }
+
+    /// Returns true if an operator has given a consent that has not expired.
+    pub(crate) fn is_valid(self, wall_ms: u64) -> bool {
+        !self.is_never() && seconds(wall_ms) < self.0.saturating_add(VALID_SECONDS)
     }
 }
 

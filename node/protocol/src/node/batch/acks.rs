@@ -21,6 +21,8 @@ pub(crate) enum Ack {
     Rights,
     /// The local copy of what the pages of watches show counts.
     Pages,
+    /// This node's own promise or vote counts, which has asked for a sync with this number.
+    Pledge(u64),
 }
 
 impl Batch<'_> {

@@ -123,6 +123,7 @@ fn serves_only_its_sender(request: &PeerRequest) -> bool {
         | PeerRequest::SyncRun(..)
         | PeerRequest::Survey(_)
         | PeerRequest::Turn(_)
+        | PeerRequest::Intent(..)
         | PeerRequest::CompareKeys(_)
         | PeerRequest::Journal(_)
         | PeerRequest::Examine(_) => true,

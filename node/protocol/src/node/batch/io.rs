@@ -162,6 +162,7 @@ impl Input {
                     request: PeerRequest::Replicate(_)
                         | PeerRequest::Relay(_)
                         | PeerRequest::Read(_)
+                        | PeerRequest::Intent(..)
                         | PeerRequest::Strong(..),
                     ..
                 }
@@ -326,6 +327,8 @@ pub enum WriteError {
     Rejected(Rejected),
     /// This node does not serve the vnode: the node is not an owner, or the store failed.
     Refused(Refusal),
+    /// The write was refused, and so is every other attempt of it in this region.
+    Final(Rejected),
 }
 
 /// The changes to write and the messages to send for a batch.

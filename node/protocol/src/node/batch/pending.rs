@@ -19,7 +19,7 @@ pub(crate) struct ClientWrite {
 }
 
 /// A request that is answered when the current batch is written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Pending {
     /// A client's write, by its ticket.
     Write(u64),

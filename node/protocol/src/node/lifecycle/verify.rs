@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 
 use crate::base::keys::{
     Bounds, RowKey, catch_up_key, checkpoint_key, cleared_range, damaged_key, data_range,
-    duplicate_range, entry_range, full_sync_key, journal_range, missing_causes_key, settling_key,
-    successor, summary_key, vnode_end, vnode_prefix, voter_key,
+    duplicate_range, entry_range, full_sync_key, journal_range, missing_causes_key, pledge_key,
+    settling_key, successor, summary_key, vnode_end, vnode_prefix, voter_key,
 };
 use crate::base::log_entry::LogEntry;
 use crate::base::marks::{fields, in_maps, samples, vacant};
@@ -110,7 +110,7 @@ impl Verifier {
 
 /// Returns all key ranges of a vnode, except for the damage marker. The entries needed for a
 /// restart come last.
-pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 21] {
+pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 22] {
     let table = (vnode_prefix(id).to_vec(), vnode_end(id));
     [
         (Table::Data, data_range(id, bits)),
@@ -124,6 +124,7 @@ pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 21] {
         (Table::Meta, entry_range(id)),
         (Table::Meta, journal_range(id)),
         (Table::Meta, only(voter_key(id))),
+        (Table::Meta, only(pledge_key(id))),
         (Table::Dotlog, table.clone()),
         (Table::Records, table),
         (Table::Meta, duplicate_range(id)),

@@ -68,6 +68,10 @@ pub(crate) struct Vnodes {
     pub(super) read_error: Option<String>,
     /// The vnodes with strong keys that have started since this was last emptied.
     pub(crate) started: Vec<VnodeId>,
+    /// Whether conditional writes are chosen as intents. Before, the owners take turns.
+    pub(crate) chooses_intents: bool,
+    /// The vnodes with work on their pledges that have started since this was last emptied.
+    pub(crate) unsettled: Vec<VnodeId>,
 }
 
 impl Vnodes {
@@ -99,12 +103,19 @@ impl Vnodes {
             damage: None,
             read_error: None,
             started: Vec::new(),
+            chooses_intents: false,
+            unsettled: Vec::new(),
         }
     }
 
     /// Returns a random duration up to `longest`.
     pub(crate) fn random_part_of(&mut self, longest: Duration) -> Duration {
         longest.mul_f64(self.random.f64())
+    }
+
+    /// Returns the nonce for a new actor.
+    pub(crate) fn random_nonce(&mut self) -> u64 {
+        self.random.u64(..)
     }
 
     /// Returns true if there is enough free disk space for writes that grow the store.
@@ -463,6 +474,7 @@ impl Vnodes {
         vnode.set_filling(self.topology.is_filling(id));
         self.started
             .extend(self.topology.is_strong(id).then_some(id));
+        (self.unsettled).extend(vnode.has_unsettled_pledge().then_some(id));
         Ok(vnode)
     }
 

@@ -174,7 +174,9 @@ impl RingWork {
                 mutant!(FilledWithoutVoting => return None);
                 // Once the old owners have left, too few voters would be there to recover from, and
                 // nobody to copy the journals from.
-                return (vnodes.recovers_votes(vnode) || vnode.copies_journals()).then(Vec::new);
+                let lacks_votes = vnodes.recovers_votes(vnode)
+                    || (vnodes.chooses_intents && vnode.awaits_pledges());
+                return (lacks_votes || vnode.copies_journals()).then(Vec::new);
             }
             // A second comparison would not speed up a vnode that still has events to pull.
             let pulling = vnode.filling().filter(|_| vnode.may_pull());

@@ -87,6 +87,8 @@ impl Survey {
                 .chain([here])
                 .collect(),
         };
+        let actor = |&(node, nonce): &(u64, u64)| Actor { node, nonce };
+        barrier.running.extend(own.intent_actors.iter().map(actor));
         for (owner, _) in vnode.peers() {
             let holdings = self.answers.get(&owner)?.as_ref()?;
             if !own.clock.covers(&holdings.clock) {
@@ -94,6 +96,7 @@ impl Survey {
             }
             barrier.settled = barrier.settled.intersection(holdings.durable.dots());
             barrier.duplicated.extend(holdings.duplicates.actors());
+            (barrier.running).extend(holdings.intent_actors.iter().map(actor));
             barrier.running.insert(Actor {
                 node: owner.0,
                 nonce: holdings.incarnation,

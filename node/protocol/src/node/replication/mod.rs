@@ -23,11 +23,12 @@ use crate::base::messages::{
 };
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
-use crate::node::batch::{Batch, WriteError};
+use crate::node::batch::{Batch, ClientWrite, WriteError};
 use crate::node::lifecycle::Vnodes;
 use crate::vnode::core::Vnode;
 use crate::vnode::owners::PeerView;
 use common::time::Time;
+use crdt::Hlc;
 use crdt::kinds::Leaf;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
@@ -36,7 +37,9 @@ pub use config::{HintConfig, VnodeManagerConfig};
 pub(crate) use confirmation::{AnswerTo, WaitingRequest};
 pub(crate) use laggards::agree_on_lag;
 pub(crate) use pace::{Pace, Rest};
-pub(crate) use peers::{Call, ComparisonId, HintCall, Peers, Purpose, StrongPurpose, Unanswered};
+pub(crate) use peers::{
+    Call, ComparisonId, HintCall, IntentPurpose, Peers, Purpose, StrongPurpose, Unanswered,
+};
 pub use stamps::Past;
 pub(crate) use stamps::Stamps;
 
@@ -48,7 +51,32 @@ pub(crate) struct Replication<'a> {
     pub(crate) peers: &'a mut Peers,
 }
 
+impl Vnode {
+    /// Returns why this vnode plans no such write at all.
+    pub(crate) fn refusal_of(&self, command: &Command) -> Option<WriteError> {
+        let mut keys = command.targets.iter().map(|it| it.prefix.as_bytes());
+        if keys.any(|key| self.dropped().has_key(key)) {
+            return Some(WriteError::Refused(Refusal::Dropped));
+        }
+        // Without a clock query, a vnode that has lost data would alone decide the key's state.
+        let is_blind = !command.can_hear
+            && self.has_lost_data()
+            && (command.removes_blindly() || command.needs_recent_state());
+        is_blind.then_some(WriteError::Rejected(Rejected::OwnersDiffer))
+    }
+}
+
 impl Replication<'_> {
+    /// Lends the same parts to a handler that lives for a shorter time.
+    pub(crate) fn reborrow(&mut self) -> Replication<'_> {
+        Replication {
+            config: self.config,
+            hlc: self.hlc,
+            vnodes: self.vnodes,
+            peers: self.peers,
+        }
+    }
+
     /// Stores a client's write.
     pub(crate) fn write(
         &mut self,
@@ -57,24 +85,42 @@ impl Replication<'_> {
         durability: Durability,
         batch: &mut Batch<'_>,
     ) -> Result<Result<Written, WriteError>, SourceError> {
-        let mut keys = command
-            .targets
-            .iter()
-            .map(|target| target.prefix.as_bytes());
-        if keys.any(|key| self.vnodes.dropped().has_key(key)) {
-            return Ok(Err(WriteError::Refused(Refusal::Dropped)));
-        }
-        // Without a clock query, a vnode that has lost data would alone decide the key's state.
-        if !command.can_hear
-            && self.vnodes.get(&id).is_some_and(Vnode::has_lost_data)
-            && (command.removes_blindly() || command.needs_recent_state())
-        {
-            return Ok(Err(WriteError::Rejected(Rejected::OwnersDiffer)));
+        if let Some(error) = self.vnodes.get(&id).and_then(|it| it.refusal_of(command)) {
+            return Ok(Err(error));
         }
         if command.read_back.is_some() && batch.read_back_bytes >= READ_BACK_BYTES {
             return Ok(Err(WriteError::Refused(Refusal::Overloaded)));
         }
         let hlc = self.hlc.stamp(batch.now.wall_ms);
+        self.store(id, (command, durability), (hlc, None), batch)
+    }
+
+    /// Stores a client's write that was planned at `hlc`, in an intent that is chosen now.
+    pub(crate) fn write_planned(
+        &mut self,
+        id: VnodeId,
+        write: &ClientWrite,
+        (hlc, planned): (Hlc, Written),
+        batch: &mut Batch<'_>,
+    ) -> Result<Result<Written, WriteError>, SourceError> {
+        let command = &write.command;
+        let stored = self.store(id, (command, write.durability), (hlc, Some(planned)), batch)?;
+        // The events of a bucket that was dropped meanwhile have still taken their dots.
+        let mut keys = command.targets.iter().map(|it| it.prefix.as_bytes());
+        Ok(match keys.any(|key| self.vnodes.dropped().has_key(key)) {
+            true => Err(WriteError::Refused(Refusal::Dropped)),
+            false => stored,
+        })
+    }
+
+    /// Applies a write, after planning it unless it is `planned`, and reads what it returns.
+    fn store(
+        &mut self,
+        id: VnodeId,
+        (command, durability): (&Command, Durability),
+        (hlc, planned): (Hlc, Option<Written>),
+        batch: &mut Batch<'_>,
+    ) -> Result<Result<Written, WriteError>, SourceError> {
         let passed_ms = command.has_lifetimes().then(|| self.hlc.passed_ms());
         let conditions = self.vnodes.conditions.clone();
         let written =
@@ -83,27 +129,30 @@ impl Replication<'_> {
                     if let Some(passed_ms) = passed_ms {
                         vnode.set_passed_ms(passed_ms);
                     }
-                    let mut written = vnode.write(hlc, command, limits, &conditions, stage)?;
+                    let mut written = match planned {
+                        Some(planned) => {
+                            Ok(vnode.apply_planned(hlc, command, planned, &conditions, stage)?)
+                        }
+                        None => vnode.write(hlc, command, limits, &conditions, stage)?,
+                    };
                     if let Ok(written) = &mut written {
                         vnode.shorten_contexts(command, written, stage)?;
                         let knows_time = conditions.certainty.suffices(command.can_hear);
                         written.rows = vnode.read_back(
                             command,
-                            written.repeated,
+                            written,
                             knows_time.then(|| hlc.milliseconds()),
                             limits,
                             stage,
                         );
                         written.at_ms = hlc.milliseconds();
                         written.end = vnode.reported_end(command, written.at_ms, stage)?;
-                        // For a retry on a map that is gone, the record has only the counters, so
-                        // the rows cannot be returned.
-                        if written.repeated
-                            && written.end.is_none()
-                            && command.counts_in_expiring_map()
-                        {
-                            written.rows = None;
-                        }
+                        // This very try has proposed the write, and another owner has applied it.
+                        // Its rows may show later writes too, like those of any repeated write.
+                        let is_own = command
+                            .proposed
+                            .is_some_and(|it| vnode.clock().contains(it));
+                        written.repeated &= !is_own || command.read_back.is_some();
                     }
                     Ok(written)
                 })?;

@@ -370,6 +370,18 @@ pub(crate) enum Purpose {
     Survey(VnodeId, Time),
     /// To get the turn in a vnode, or to pull the events of the owner that had it.
     Turn(VnodeId),
+    /// To choose the intents of a vnode.
+    Intent(VnodeId, IntentPurpose),
+}
+
+/// The purpose of a call about intents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IntentPurpose {
+    Claim,
+    Vote,
+    Survey,
+    /// To pull the events that an intent needs, or that a surveyed owner has.
+    Pull,
 }
 
 /// The purpose of a call about strong keys.
@@ -421,6 +433,7 @@ impl Purpose {
             | Self::ClockQuery(_)
             | Self::Survey(..)
             | Self::Turn(_)
+            | Self::Intent(..)
             | Self::Journal(_) => false,
         }
     }

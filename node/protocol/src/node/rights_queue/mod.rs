@@ -306,7 +306,7 @@ impl RightsHandler<'_> {
             Err(WriteError::Rejected(refusal)) => {
                 self.find_rights_for(id, &spend.command, refusal, batch)?
             }
-            Ok(_) | Err(WriteError::Refused(_)) => None,
+            Ok(_) | Err(WriteError::Refused(_) | WriteError::Final(_)) => None,
         };
         let shortage = shortage.filter(|_| self.queue.may_wait(deadline, batch.now.time));
         if shortage.is_none() {

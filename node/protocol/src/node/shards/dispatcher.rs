@@ -244,6 +244,7 @@ fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
         PeerRequest::Read(read) => read.vnode,
         PeerRequest::Repair { vnode, .. }
         | PeerRequest::Survey(vnode)
+        | PeerRequest::Intent(vnode, _)
         | PeerRequest::Strong(vnode, _) => *vnode,
         PeerRequest::Pull(pull) => pull.vnode,
         PeerRequest::PullKey(pull) => pull.vnode,

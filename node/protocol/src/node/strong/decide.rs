@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
 use super::jobs::Job;
-use super::partition::{Halt, Owner};
+use super::partition::Owner;
 use super::takeover::Term;
 use super::votes::Round;
 use crate::base::event::{Effect, Operation};
@@ -13,6 +13,7 @@ use crate::base::keys::RowKey;
 use crate::base::messages::{Refusal, StrongCommand, StrongError};
 use crate::base::proposals::{Ballot, Contender, Content, Decision, Proposal, Queue};
 use crate::mutants::mutant;
+use crate::node::votes::Halt;
 use crate::vnode::core::Vnode;
 use crate::vnode::retries::Record;
 use crdt::OpId;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::ASK_AGAIN;
 use super::decide::Attempt;
-use super::partition::{Halt, Next, Owner};
+use super::partition::{Next, Owner};
 use super::takeover::{Role, Term};
 use super::votes::Round;
 use crate::base::messages::{
@@ -22,6 +22,7 @@ use crate::base::messages::{
 use crate::mutants::mutant;
 use crate::node::batch::{Output, Pending};
 use crate::node::replication::StrongPurpose;
+use crate::node::votes::Halt;
 use common::time::Time;
 use ring::NodeId;
 use wire::{LeaseAction, StrongAction, StrongResponse};
@@ -175,7 +176,7 @@ impl Owner<'_, '_> {
             _ if job.until <= self.now() => {
                 // A proposer that cannot reach a quorum must make way for an owner that can.
                 let silence = self.now().since(job.since.max(self.state.decided_at));
-                if is_voting && silence >= self.state.view.patience / 2 {
+                if is_voting && silence >= self.patience() / 2 {
                     self.step_down(None);
                     next.wake(self.now());
                 }
@@ -219,7 +220,7 @@ impl Owner<'_, '_> {
                 // Keep the call open, since a proposer that is merely slow will still reply.
                 if overdue_at <= now {
                     self.state.suspect = Some(call.0);
-                    overdue_at = now.after(self.state.view.patience);
+                    overdue_at = now.after(self.patience());
                 }
                 next.wake(overdue_at);
                 Step::Forwarded { call, overdue_at }
@@ -292,12 +293,7 @@ impl Owner<'_, '_> {
                 proposer,
                 self.call(proposer, StrongPurpose::Job(number), forward),
             );
-            let overdue_at = now.after(
-                self.state
-                    .view
-                    .patience
-                    .saturating_add(job.command.action.wait()),
-            );
+            let overdue_at = now.after(self.patience().saturating_add(job.command.action.wait()));
             job.step = Step::Forwarded { call, overdue_at };
             job.open_forwards.insert(call);
             job.may_be_applied = true;
@@ -307,7 +303,7 @@ impl Owner<'_, '_> {
             job.step = Step::Done(Err(StrongError::NotProposer));
         } else if self.steps_back() {
             job.step = Step::Done(Err(StrongError::NotReady));
-        } else if !is_ready && now.since(job.since) >= self.state.view.patience {
+        } else if !is_ready && now.since(job.since) >= self.patience() {
             let has_room = self.vnodes.conditions.room.takes_writes();
             job.step = Step::Done(Err(if has_room {
                 StrongError::NotReady

@@ -19,12 +19,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::maintenance::ENTRIES_PER_STEP;
-use super::partition::{Halt, Next, Owner};
+use super::partition::{Next, Owner};
 use super::takeover::ATTEMPT;
 use crate::base::keys::{RowKey, StrongRow, successor};
 use crate::base::messages::Vote;
 use crate::base::proposals::{Content, MAX_LEASES, Proposal, is_expiring};
 use crate::mutants::mutant;
+use crate::node::votes::Halt;
 use common::time::Time;
 use crdt::OpId;
 use wire::{LeaseAction, StrongAction};

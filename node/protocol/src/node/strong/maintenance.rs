@@ -14,9 +14,9 @@
 use std::time::Duration;
 
 use super::ASK_AGAIN;
+use super::SurveyCall;
 use super::jobs::{MAINTENANCE_TIMEOUT, Origin};
-use super::partition::{Halt, Next, Owner};
-use super::quorum_call::{QuorumCall, SurveyCall};
+use super::partition::{Next, Owner};
 use crate::base::event::{Effect, Operation};
 use crate::base::keys::{KeyPrefix, RowKey, successor};
 use crate::base::marks::vacant;
@@ -25,6 +25,8 @@ use crate::base::proposals::{Content, Top, Voting};
 use crate::base::storage::{SourceError, Table};
 use crate::mutants::mutant;
 use crate::node::replication::StrongPurpose;
+use crate::node::votes::Halt;
+use crate::node::votes::QuorumCall;
 use crate::vnode::core::Vnode;
 use common::time::Time;
 use crdt::dots::DotSet;
@@ -113,7 +115,7 @@ impl Owner<'_, '_> {
         }
         let is_first =
             self.vnodes.topology.stable_first_owner(self.id) == Some(self.state.view.here);
-        if !is_first || !self.is_ready() || self.state.view.lacks_an_owner() {
+        if !is_first || !self.is_ready() || self.state.view.lacks_an_owner {
             self.state.maintenance.pass = None;
             self.state.maintenance.look_at = now.after(if is_first {
                 MAINTENANCE_TIMEOUT

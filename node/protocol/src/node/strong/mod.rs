@@ -39,7 +39,6 @@ mod jobs;
 mod leases;
 mod maintenance;
 mod partition;
-mod quorum_call;
 mod takeover;
 mod votes;
 
@@ -47,16 +46,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::base::messages::{
-    PeerReply, Refusal, StrongCall, StrongCommand, StrongError, StrongFailure, StrongReply,
+    PeerReply, Refusal, Standing, StrongCall, StrongCommand, StrongError, StrongFailure,
+    StrongReply,
 };
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output, Pending};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{Peers, Stamps, StrongPurpose, VnodeManagerConfig};
+use crate::node::votes::{Halt, QuorumCall, View};
 use common::time::Time;
 use jobs::Origin;
-use partition::{Halt, Owner, Partition};
-use quorum_call::View;
+use partition::{Owner, Partition};
 use ring::{NodeId, VnodeId};
 
 /// The vnode manager's in-memory state for partitions with strong keys.
@@ -250,6 +250,9 @@ fn refuse(waiting: Pending, refusal: Refusal, pending: &mut Vec<Pending>, batch:
     pending.push(waiting);
     batch.outputs.push(waiting.refused(refusal));
 }
+
+/// A request for every other owner's clocks, greatest claim and voting status.
+type SurveyCall = QuorumCall<Box<Standing>>;
 
 /// The delay before retrying an owner that gave no usable reply.
 const ASK_AGAIN: Duration = Duration::from_millis(25);

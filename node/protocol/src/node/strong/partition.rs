@@ -7,10 +7,9 @@ use std::time::Duration;
 use super::jobs::Job;
 use super::leases::Leases;
 use super::maintenance::Maintenance;
-use super::quorum_call::{QuorumCall, View};
 use super::takeover::Role;
 use super::votes::HeldVote;
-use super::{ASK_AGAIN, refuse};
+use super::{ASK_AGAIN, PATIENCE, PATIENCE_ACROSS_REGIONS, refuse};
 use crate::base::messages::{PeerReply, PeerRequest, Pull, Refusal, StrongCall};
 use crate::base::storage::{SourceError, Stage};
 use crate::node::batch::{Batch, Pending};
@@ -18,6 +17,7 @@ use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{
     Peers, Purpose, Replication, Stamps, StrongPurpose, VnodeManagerConfig,
 };
+use crate::node::votes::{Halt, QuorumCall, View, flatten};
 use crate::vnode::core::Vnode;
 use common::time::Time;
 use crdt::{Clock, Hlc};
@@ -69,15 +69,6 @@ pub(super) struct Owner<'a, 'b> {
     pub(super) vnodes: &'a mut Vnodes,
     pub(super) peers: &'a mut Peers,
     pub(super) batch: &'a mut Batch<'b>,
-}
-
-/// Why an owner cannot continue.
-#[derive(Debug)]
-pub(super) enum Halt {
-    /// The vnode is out of use, or has refused the operation.
-    Refused(Refusal),
-    /// The batch fails.
-    Failed(SourceError),
 }
 
 /// An owner's next wake-up time, and whether a disk sync is awaited.
@@ -197,6 +188,14 @@ impl Owner<'_, '_> {
 
     pub(super) fn now(&self) -> Time {
         self.batch.now.time
+    }
+
+    /// Returns how long a proposer may be silent before another owner takes over.
+    pub(super) fn patience(&self) -> Duration {
+        match self.state.view.has_regions {
+            true => PATIENCE_ACROSS_REGIONS,
+            false => PATIENCE,
+        }
     }
 
     pub(super) fn vnode(&self) -> Result<&Vnode, Halt> {
@@ -352,10 +351,6 @@ impl Owner<'_, '_> {
         self.state.next_pull = self.now().after(pause);
         Ok(())
     }
-}
-
-fn flatten<T>(result: Result<Result<T, Refusal>, SourceError>) -> Result<T, Halt> {
-    result.map_err(Halt::Failed)?.map_err(Halt::Refused)
 }
 
 /// How long the first owner leaves the term to another proposer. Clients ask the first owner first,

@@ -8,13 +8,15 @@
 use std::time::Duration;
 
 use super::ASK_AGAIN;
-use super::partition::{Halt, Next, Owner, RETURN_AFTER};
-use super::quorum_call::{QuorumCall, SurveyCall};
+use super::SurveyCall;
+use super::partition::{Next, Owner, RETURN_AFTER};
 use super::votes::Round;
 use crate::base::messages::{PeerReply, Standing, StrongCall, StrongReply};
 use crate::base::proposals::{Ballot, Claim};
 use crate::mutants::mutant;
 use crate::node::replication::StrongPurpose;
+use crate::node::votes::Halt;
+use crate::node::votes::QuorumCall;
 use common::time::Time;
 use crdt::Clock;
 use ring::NodeId;
@@ -322,7 +324,7 @@ impl Owner<'_, '_> {
     /// trips.
     fn back_off(&mut self, rival: NodeId) {
         mutant!(ClaimsInStep => return);
-        let first = self.state.view.patience / 2;
+        let first = self.patience() / 2;
         let longest = first * (1 << self.state.lost_claims.min(MOST_DOUBLINGS));
         self.state.lost_claims = self.state.lost_claims.saturating_add(1);
         // Chance alone can keep two rivals in lockstep for many rounds. So the one with the lower

@@ -1,8 +1,7 @@
 //! Casting and collecting votes.
 
 use super::ASK_AGAIN;
-use super::partition::{Halt, Next, Owner};
-use super::quorum_call::QuorumCall;
+use super::partition::{Next, Owner};
 use super::takeover::Role;
 use crate::base::keys::{RowKey, StrongRow};
 use crate::base::messages::{
@@ -11,6 +10,8 @@ use crate::base::messages::{
 use crate::mutants::mutant;
 use crate::node::batch::{Output, Pending};
 use crate::node::replication::StrongPurpose;
+use crate::node::votes::Halt;
+use crate::node::votes::QuorumCall;
 use crdt::dots::DotSet;
 use crdt::{Clock, Dot};
 use ring::NodeId;
@@ -53,7 +54,7 @@ impl Owner<'_, '_> {
             let recent = self
                 .state
                 .heard
-                .filter(|&(_, at)| now.since(at) < self.state.view.patience);
+                .filter(|&(_, at)| now.since(at) < self.patience());
             let proposer = recent.map(|(proposer, _)| proposer);
             proposer.filter(|&node| self.state.suspect != Some(node))
         };

@@ -1,4 +1,6 @@
 //! Turns: one owner of a vnode at a time applies the writes that depend on the state of their key.
+//! Nodes of 0.7.0 know nothing else, so turns serve until `upgrade finish` brings
+//! [intents](crate::node::intents).
 //!
 //! Clients send such writes to the first owner. They notice its stop and its return at different
 //! moments, so for a while they use different coordinators. An owner therefore needs the *consent*
@@ -27,6 +29,7 @@ use std::time::Duration;
 use crate::base::command::Rejected;
 use crate::base::messages::{PeerReply, PeerRequest, Pull, Turn};
 use crate::base::storage::SourceError;
+use crate::mutants::mutant;
 use crate::node::batch::{Batch, ClientWrite, Output, Pending, WriteError};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{Call, Purpose, Replication};
@@ -212,7 +215,12 @@ impl TurnHandler<'_> {
             round.waits.remove(&to);
         }
         let vnode = self.replication.vnodes.get(&id);
-        PeerReply::Consent(vnode.map(|vnode| vnode.clock().clone()).unwrap_or_default())
+        let clock = vnode.map(|vnode| vnode.clock().clone()).unwrap_or_default();
+        mutant!(ConsentHidesSwitch => return PeerReply::Consent(clock));
+        match self.replication.vnodes.chooses_intents {
+            true => PeerReply::LastConsent(clock),
+            false => PeerReply::Consent(clock),
+        }
     }
 
     /// Handles the reply to a request for the turn, or to the pull that follows it.
@@ -224,7 +232,7 @@ impl TurnHandler<'_> {
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
         let (owner, now) = (call.peer, batch.now.time);
-        if let Some(PeerReply::Consent(_)) = reply {
+        if let Some(PeerReply::Consent(_) | PeerReply::LastConsent(_)) = reply {
             self.turns.presence.handle_answer(owner, call.begun, now);
         }
         let round = self.turns.rounds.get_mut(&id);
@@ -236,7 +244,7 @@ impl TurnHandler<'_> {
         }
         let step = std::mem::replace(&mut wait.step, Step::Paused(now.after(PAUSE)));
         match (step, reply) {
-            (Step::Asked(_), Some(PeerReply::Consent(clock))) => {
+            (Step::Asked(_), Some(PeerReply::Consent(clock) | PeerReply::LastConsent(clock))) => {
                 self.fetch(id, owner, clock.dots(), u64::MAX, batch);
             }
             (Step::Pulling(_, wanted), Some(PeerReply::Pulled(pulled))) => {

@@ -106,8 +106,8 @@ impl Presence {
         due.map(|probed| *probed = now).is_some()
     }
 
-    /// Returns when an owner that is awaited from `since` on counts as absent. Clients leave an
-    /// owner that hangs only after their grace, so the time that it has been silent counts too.
+    /// Returns when an owner that is awaited from `since` on counts as absent. Clients of 0.7.0
+    /// leave an owner that hangs only after a second, so the time that it has been silent counts too.
     pub(super) fn end_of_patience(&self, owner: NodeId, since: Time) -> Time {
         let silent = self.owners.get(&owner).filter(|contact| contact.is_silent);
         let heard = silent.and_then(|contact| contact.heard);
@@ -115,8 +115,8 @@ impl Presence {
     }
 }
 
-/// How long an owner has to consent: as long as the default grace of clients.
-const PATIENCE: Duration = wire::call::DEFAULT_GRACE;
+/// How long an owner has to consent: as long as clients of 0.7.0 wait for a silent owner.
+const PATIENCE: Duration = Duration::from_secs(1);
 /// Far below `PATIENCE`, so that writes do not wait for a slow owner again and again.
 const TIMELY_ANSWER: Duration = Duration::from_millis(250);
 /// How long the connections between a new process and its peers may take.

@@ -1,5 +1,6 @@
 //! Builds the handlers of the vnode manager. Each handler borrows only the fields that it needs.
 
+use crate::node::intents::IntentHandler;
 use crate::node::repair::anti_entropy::AntiEntropy;
 use crate::node::repair::hints::StandIn;
 use crate::node::repair::scrub::Scrubber;
@@ -81,6 +82,19 @@ impl VnodeManager {
     pub(super) fn watches(&mut self) -> WatchHandler<'_> {
         WatchHandler {
             watches: &mut self.watches,
+            pending: &mut self.pending,
+            replication: Replication {
+                config: &self.config,
+                hlc: &mut self.hlc,
+                vnodes: &mut self.vnodes,
+                peers: &mut self.peers,
+            },
+        }
+    }
+
+    pub(super) fn intents(&mut self) -> IntentHandler<'_> {
+        IntentHandler {
+            intents: &mut self.intents,
             pending: &mut self.pending,
             replication: Replication {
                 config: &self.config,

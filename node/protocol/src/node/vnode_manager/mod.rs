@@ -20,17 +20,18 @@ mod syncs;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod writes;
 #[cfg(feature = "mutants")]
 mod wrong;
 
 use std::collections::BTreeSet;
 
-use crate::base::command::Rejected;
 use crate::base::disk_space::{REPORT_LASTS, Room};
 use crate::base::messages::Refusal;
 use crate::base::storage::{Source, SourceError};
 use crate::mutants::mutant;
 use crate::node::batch::{Batch, ClientWrite, Pending};
+use crate::node::intents::Intents;
 use crate::node::lifecycle::Vnodes;
 use crate::node::repair::anti_entropy::Pulls;
 use crate::node::repair::hints::Hints;
@@ -46,7 +47,7 @@ use crate::node::watches::Watches;
 use crate::vnode::retries::FinishedReports;
 use common::time::{Moment, Time};
 use housekeeping::Housekeeping;
-use ring::{NodeId, ReplicaCount, Ring, VnodeId};
+use ring::{NodeId, ReplicaCount, Ring};
 use syncs::Syncs;
 
 pub use crate::base::certainty::Certainty;
@@ -77,6 +78,7 @@ pub struct VnodeManager {
     /// Requests that wait for rights of bounded counters.
     rights_queue: RightsQueue,
     turns: Turns,
+    intents: Intents,
     strong: StrongKeys,
     watches: Watches,
     /// Requests that wait for the current batch.
@@ -135,6 +137,7 @@ impl VnodeManager {
             surveys: Surveys::default(),
             rights_queue: RightsQueue::default(),
             turns: Turns::default(),
+            intents: Intents::default(),
             strong: StrongKeys::default(),
             watches: Watches::default(),
             ring_work: RingWork::default(),
@@ -213,11 +216,14 @@ impl VnodeManager {
         let mut pending = std::mem::take(&mut self.pending);
         self.rights_queue.give_up(&mut pending);
         self.turns.give_up(&mut pending);
+        self.intents.give_up(&mut pending);
         self.strong.give_up(&mut pending);
         self.watches.give_up(&mut pending);
         self.pulls.give_up(&mut pending);
         self.pace.end_batch(self.last_tick);
-        let pending = pending.into_iter();
+        // A request may have arrived in this batch and wait in a queue as well.
+        let mut listed = BTreeSet::new();
+        let pending = pending.into_iter().filter(|it| listed.insert(*it));
         let refusals = pending.map(|waiting| waiting.refused(refusal));
         refusals.chain(self.give_up_syncs(refusal)).collect()
     }
@@ -257,7 +263,7 @@ impl VnodeManager {
         if self.pending.is_empty() {
             self.vnodes.retry_drop(batch);
         }
-        self.take_turns(batch)?;
+        self.continue_writes(batch)?;
         self.rights().retry(batch)?;
         self.strong().drive(batch)?;
         // Polls scan by the index, and write only to the reserved bucket, which is not indexed.
@@ -296,8 +302,7 @@ impl VnodeManager {
                         durability,
                         until,
                     };
-                    let write = self.turns().admit(vnode, write, batch);
-                    return write.map_or(Ok(()), |write| self.handle_write(vnode, write, batch));
+                    return self.admit_write(vnode, write, batch);
                 }
                 let result = self.stand_in().write(vnode, &command, durability, batch)?;
                 batch.answer_write(ticket, result, (vnode, durability));
@@ -340,6 +345,9 @@ impl VnodeManager {
             Input::Unreadable(id) => self.vnodes.suspect(id),
             Input::Served(at) => self.pace.handle_client(at),
             Input::Knocked(peer, result) => {
+                if result == wire::KnockResult::Refused {
+                    self.intents.handle_death(peer);
+                }
                 let presence = &mut self.turns.presence;
                 presence.handle_knock(peer, result, batch.now.time);
             }
@@ -366,12 +374,16 @@ impl VnodeManager {
                 let vnodes = &mut self.vnodes;
                 let peers = &mut self.peers;
                 self.ring_work.begin(phase, vnodes, peers, batch);
+                self.intents().review();
             }
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
             Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
             Input::DiskWasLost => self.vnodes.catch_up_after_loss(batch),
             Input::MemberAbsence(is_absent) => self.is_member_absent = is_absent,
             Input::Policies(policies) => {
+                if policies.intents_since_ms.is_some() {
+                    self.intents().switch();
+                }
                 self.vnodes.conditions.policies = policies;
                 self.vnodes.field_indexes.review();
                 self.vnodes.wake_all();
@@ -387,54 +399,6 @@ impl VnodeManager {
             }
             _ => {}
         }
-    }
-
-    /// Applies the writes whose turn has come, and then passes the turn to the owners that wait.
-    fn take_turns(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
-        for id in self.turns.waiting_vnodes() {
-            let Some(round) = self.turns().advance(id, batch) else {
-                continue;
-            };
-            for write in round.writes {
-                self.handle_write(id, write, batch)?;
-            }
-            for (to, call) in round.rivals {
-                let reply = self.turns().consent(id, to, batch.now.time);
-                batch.outputs.push(Output::Answer { to, call, reply });
-            }
-        }
-        Ok(())
-    }
-
-    /// Applies and answers a client's write, unless the write first needs rights or a clock query.
-    fn handle_write(
-        &mut self,
-        id: VnodeId,
-        mut write: ClientWrite,
-        batch: &mut Batch<'_>,
-    ) -> Result<(), SourceError> {
-        let (ticket, durability) = (write.ticket, write.durability);
-        let command = &mut write.command;
-        command.note_start(batch.now.time);
-        if let Some(report) = command.finished {
-            self.reports
-                .handle_report(command.operation, report, batch.now.time);
-        }
-        let mut result = self.replication().write(id, command, durability, batch)?;
-        if let Some(rows) = result.as_mut().ok().and_then(|it| it.rows.as_mut()) {
-            rows.missing_causes = self.obtainable_causes(id);
-        }
-        if let Err(WriteError::Rejected(refusal @ Rejected::Insufficient { .. })) = result {
-            let mut rights = self.rights();
-            return rights.handle_refused_spend(id, write, refusal, batch);
-        }
-        if let Err(WriteError::Rejected(Rejected::Unheard)) = result {
-            let command = Box::new(write.command);
-            batch.outputs.push(Output::Unheard { ticket, command });
-        } else {
-            batch.answer_write(ticket, result, (id, durability));
-        }
-        Ok(())
     }
 
     /// Refuses the inputs whose deadline has passed, and returns the others.
@@ -485,6 +449,7 @@ impl VnodeManager {
         self.hlc.expect_peers(&peers);
         self.vnodes.conditions.certainty = self.hlc.certainty();
         self.strong().handle_topology(batch);
+        self.intents().review();
         if self.hints.are_loaded() {
             let topology = &self.vnodes.topology;
             self.hints.set_owners(|id| topology.all_owners(id));

@@ -57,7 +57,12 @@ impl VnodeManager {
         } else if let Purpose::Survey(id, begun) = call.purpose {
             self.surveys.handle_reply(id, begun, from, reply);
             return Ok(());
+        } else if let Purpose::Intent(id, purpose) = call.purpose {
+            return (self.intents()).handle_reply((id, purpose), (from, tag), reply, batch);
         } else if let Purpose::Turn(id) = call.purpose {
+            if let Some(PeerReply::LastConsent(_)) = reply {
+                self.intents().switch();
+            }
             return self.turns().handle_reply(id, (tag, &call), reply, batch);
         }
         self.handle_reply_of_vnode(from, &call, reply, batch)
@@ -114,6 +119,7 @@ impl VnodeManager {
                 | Purpose::ClockQuery(_)
                 | Purpose::Survey(..)
                 | Purpose::Turn(_)
+                | Purpose::Intent(..)
                 | Purpose::Journal(_),
                 _,
             ) => {
@@ -178,6 +184,7 @@ impl VnodeManager {
             | Purpose::ClockQuery(_)
             | Purpose::Survey(..)
             | Purpose::Turn(_)
+            | Purpose::Intent(..)
             | Purpose::Journal(_) => {}
         }
     }

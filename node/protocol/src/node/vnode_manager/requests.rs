@@ -75,6 +75,7 @@ impl VnodeManager {
             PeerRequest::Read(read) => Some((read.vnode, self.durability_of(read))),
             // Relays and votes wait for the sync themselves.
             PeerRequest::Relay(_)
+            | PeerRequest::Intent(..)
             | PeerRequest::Strong(..)
             | PeerRequest::Grant(_)
             | PeerRequest::Repair { .. }
@@ -123,6 +124,9 @@ impl VnodeManager {
                 return self
                     .strong()
                     .handle_request(from, call, id, *request, batch);
+            }
+            PeerRequest::Intent(id, request) => {
+                return Ok((self.intents()).handle_request(id, (from, call), *request, batch));
             }
             PeerRequest::Turn(turn) => {
                 let now = batch.now.time;

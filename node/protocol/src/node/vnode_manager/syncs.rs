@@ -214,6 +214,11 @@ impl VnodeManager {
                 let forwarded = &mut self.peers.forwarded;
                 forwarded.handle_sync((to, call), stored_by, &self.vnodes)
             }
+            Ack::Pledge(number) => {
+                self.intents
+                    .handle_sync(waiting.vnode, number, result.is_ok());
+                None
+            }
             Ack::Pages => {
                 self.watches.handle_sync();
                 None

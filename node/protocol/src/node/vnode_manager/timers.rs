@@ -24,6 +24,7 @@ impl VnodeManager {
             self.housekeeping.poll_timeout(),
             self.rights_queue.poll_timeout(),
             self.turns.poll_timeout(),
+            self.intents.poll_timeout(),
             self.strong.poll_timeout(),
             self.watches.poll_timeout(),
             self.scrub.poll_timeout(&self.config, &self.peers),
@@ -46,6 +47,8 @@ impl VnodeManager {
             if let Purpose::Strong(id, purpose) = call.purpose {
                 self.strong()
                     .handle_reply(id, purpose, (call.peer, tag), None, batch)?;
+            } else if let Purpose::Intent(id, purpose) = call.purpose {
+                (self.intents()).handle_reply((id, purpose), (call.peer, tag), None, batch)?;
             } else if let Purpose::Forward(to, asked) = call.purpose {
                 self.peers.forwarded.handle_reply(
                     (to, asked),

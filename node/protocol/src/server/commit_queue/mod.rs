@@ -194,7 +194,7 @@ impl CommitQueue {
             // Strong keys keep their order. A late comparison would make this node look sick.
             Input::Strong { .. }
             | Input::Request {
-                request: PeerRequest::Strong(..) | PeerRequest::Compare(_),
+                request: PeerRequest::Strong(..) | PeerRequest::Intent(..) | PeerRequest::Compare(_),
                 ..
             } => Lane::Cheap,
             _ if cost.work() <= self.max_cheap_work && !self.follows_expensive_write(input) => {
@@ -252,11 +252,17 @@ fn is_quick(input: &Input) -> bool {
                 request: PeerRequest::Replicate(_)
                     | PeerRequest::Relay(_)
                     | PeerRequest::Again(_)
+                    | PeerRequest::Intent(..)
                     | PeerRequest::Strong(..),
                 ..
             }
             | Input::Reply {
-                reply: Some(PeerReply::Strong(_) | PeerReply::Acked | PeerReply::Relayed(_)),
+                reply: Some(
+                    PeerReply::Strong(_)
+                        | PeerReply::Intent(_)
+                        | PeerReply::Acked
+                        | PeerReply::Relayed(_)
+                ),
                 ..
             }
     )

@@ -208,6 +208,8 @@ fn write_notes(
             read_back: None,
             keeps_results: false,
             can_hear: false,
+            has_majority: false,
+            proposed: None,
             lacks_space: false,
             is_restore: false,
             heard: None,

@@ -57,8 +57,6 @@ impl ClientApi {
         let operation = op_id(write.operation);
         let tokens = &location.cluster.tokens;
         let recorded_as = tokens.operation_in(location.bucket.storage_id(), operation);
-        // A retry keeps its record, because another attempt may still be on its way.
-        let may_defer = write.age_ms == 0;
         let returns_value = write.return_value && write.items.len() == 1;
         let mut targets = Vec::with_capacity(write.items.len());
         let mut subjects = Vec::with_capacity(write.items.len());
@@ -124,10 +122,13 @@ impl ClientApi {
                 read_back,
                 keeps_results: returns_value,
                 can_hear: false,
+                has_majority: false,
+                proposed: None,
                 lacks_space: false,
                 is_restore: false,
                 heard: None,
-                finished: write.finished.filter(|_| may_defer),
+                // A retry keeps its record, because another attempt may still be on its way.
+                finished: write.finished.filter(|_| write.age_ms == 0),
                 queued_ms: 0,
                 target_ttls_ms: Vec::new(),
             },

@@ -148,9 +148,11 @@ pub fn apply(
     check_owners(ring.roles(), &staged)?;
     let harms = survey.harms_of_plan(ring.roles(), &staged);
     let loses_data = harms.iter().any(Harm::is_loss);
-    let loses_votes = harms
-        .iter()
-        .any(|harm| matches!(harm, Harm::Loss { buckets, .. } if buckets.is_strong));
+    let loses_votes = harms.iter().any(|harm| {
+        // With fewer copies, or a w below the majority, one lost owner is a loss of data already.
+        matches!(harm, Harm::Loss { buckets, .. } if buckets.is_strong
+            || (u8::from(buckets.n) > 2 && buckets.w.is_none_or(|w| w > u8::from(buckets.n) / 2)))
+    });
     if let Some(refused) = harms.beyond(accepted) {
         return Err(RingError::Harmful(refused));
     }

@@ -91,9 +91,12 @@ impl Control {
         if !older.is_empty() || !silent.is_empty() {
             return Err(failure::upgrade_incomplete(&older, &silent));
         }
-        let opened = self
-            .exchange
-            .change_access(now, |gate, _| gate.format = Gate::SUPPORTED);
+        let opened = self.exchange.change_access(now, |gate, _| {
+            *gate = Gate {
+                format: Gate::SUPPORTED,
+                opened_ms: now.wall_ms,
+            };
+        });
         opened.map_err(|too_large| failure::bad_request(&too_large))
     }
 

@@ -141,6 +141,8 @@ impl Control {
     /// Tells the vnode manager its policies, if they have changed.
     pub(super) fn publish_policies(&mut self) {
         let policies = self.state().map(|state| Policies {
+            intents_since_ms: (state.gate.format >= common::gate::Gate::INTENTS)
+                .then_some(state.gate.opened_ms),
             is_ring_paused: state.plan.transfers().is_paused,
             indexes: Some(
                 state

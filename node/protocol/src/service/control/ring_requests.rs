@@ -47,15 +47,6 @@ impl Control {
                 let asked = self.asked(now, operator);
                 result = cluster::stage(ring.roles(), &mut plan, asked, &changes);
             }
-            RingRequest::AcceptLoss
-                if self
-                    .state()
-                    .is_some_and(|state| state.buckets.strong_counts().is_empty()) =>
-            {
-                let message = "the cluster has no strong bucket, so no loss needs to be \
-                               accepted; nothing was changed";
-                return self.fail(ticket, failure::bad_request(&message));
-            }
             RingRequest::AcceptLoss => plan.accept_loss(now.wall_ms),
             RingRequest::Revert => plan.revert(ring.roles(), here),
             RingRequest::Transfers {

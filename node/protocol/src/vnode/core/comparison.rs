@@ -89,7 +89,8 @@ impl Vnode {
     /// clock.
     fn durable_clock(&self) -> &Clock {
         mutant!(TrimmedBeforeDurable => return &self.state.clock);
-        self.state.owners.durable()
+        let before_intent = self.state.durable_before_intent();
+        before_intent.unwrap_or_else(|| self.state.owners.durable())
     }
 
     /// Handles the answer that the clock of a peer differs. An answer from an incarnation that has
@@ -258,6 +259,7 @@ impl Vnode {
     /// Without the marker, a restart in the middle of catching up would forget that writes are
     /// missing. The marker is deleted in a batch after the last missing rows.
     pub(crate) fn update_catch_up_marker(&mut self, stage: &mut Stage<'_>) -> bool {
+        self.state.store_loss_of_pledge(stage);
         self.state
             .owners
             .catch_up_mut()
@@ -267,6 +269,7 @@ impl Vnode {
     /// Lets a vnode count for reads at once, because its partition has never had a write.
     pub(crate) fn mark_unused(&mut self) {
         self.state.owners.catch_up_mut().end_as_unused();
+        self.state.voter.found();
     }
 
     /// Lets a filled vnode count for reads at once. Returns true if the vnode was catching up.

@@ -31,6 +31,9 @@ pub struct Conditions {
 /// The parts of the agreed state that housekeeping depends on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Policies {
+    /// When an upgrade has replaced turns by intents; 0 in a cluster that has never had turns.
+    /// `None` until then.
+    pub intents_since_ms: Option<u64>,
     /// An operator has paused the change of the ring.
     pub is_ring_paused: bool,
     /// The buckets that show only the latest of concurrent values.

@@ -14,6 +14,7 @@ use crate::vnode::core::Vnode;
 use crate::vnode::core::cap::Cuts;
 use crate::vnode::core::clears::Clears;
 use crate::vnode::core::event_log::{EventLog, LogSize};
+use crate::vnode::core::pledge::Voter;
 use crate::vnode::core::rows::Rows;
 use crate::vnode::core::state::State;
 use crate::vnode::core::summary::{Summarised, Summary};
@@ -80,7 +81,9 @@ impl Vnode {
             events: unlogged.dots().len() + summary.logged.difference(unlogged.dots()).len(),
             records: summary.records,
         };
+        let voter = Voter::recover(id, catch_up.has_lost_data(), &clock, source)?;
         let state = State {
+            voter,
             id,
             actor: Actor {
                 node: setup.node.0,

@@ -10,6 +10,7 @@ use crate::base::messages::{Change, KeyedRecord};
 use crate::base::storage::{SourceError, Stage, versions_of};
 use crate::mutants::mutant;
 use crate::vnode::core::event_log::EventLog;
+use crate::vnode::core::pledge::Voter;
 use crate::vnode::core::rows::Rows;
 #[cfg(feature = "mutants")]
 use crate::vnode::core::wrong;
@@ -39,6 +40,7 @@ pub(crate) struct State {
     pub(super) records: Records,
     /// Tracks which rights in bounded counters this node may spend.
     pub(super) counters: BoundedCounters,
+    pub(super) voter: Voter,
 }
 
 /// The origin of an event, which determines the flags of its log entry.
@@ -143,6 +145,11 @@ impl State {
                 "the checkpoint is a subset of the clock"
             );
         }
+    }
+
+    /// Returns true if this vnode makes the events of `actor`, directly or in its intents.
+    pub(super) fn is_own(&self, actor: Actor) -> bool {
+        actor == self.actor || Some(actor) == self.voter.second_actor
     }
 
     /// The dot of the next event that this vnode makes.

@@ -16,9 +16,9 @@ impl Vnode {
     }
 
     /// Returns true if this vnode waits for an operator, because too few owners remember their
-    /// votes.
+    /// votes on strong keys or on intents.
     pub fn lacks_voters(&self) -> bool {
-        self.lacks_voters
+        self.lacks_voters || self.state.voter.has_lost_pledges
     }
 
     pub(crate) fn voting(&self) -> Voting {

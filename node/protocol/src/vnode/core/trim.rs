@@ -4,6 +4,7 @@ use crate::base::event::{Effect, Event};
 use crate::base::keys::KeyPrefix;
 use crate::base::log_entry::LogEntry;
 use crate::base::messages::Change;
+use crate::base::messages::Intent;
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
 use crate::vnode::core::{Limits, State, Vnode};
@@ -31,6 +32,27 @@ pub(super) fn has_work_at_trim(event: &Event) -> bool {
     let is_increment = matches!(effect, Some(Effect::Increment(_)));
     let leaf = event.row.leaf();
     leaf == Leaf::Rights || (leaf == Leaf::Share && !is_increment)
+}
+
+impl State {
+    /// Decides whether the row of `event` is a fully reset share that this vnode may remove.
+    fn collect(&self, event: &Event, stage: &Stage<'_>) -> Result<Collection, SourceError> {
+        if !event.row.actor().is_some_and(|actor| self.is_own(actor)) {
+            return Ok(Collection::Keep);
+        }
+        // An open intent may continue the share's total.
+        let is_awaited = |intent: &Intent| intent.changes_key(&event.row.prefix());
+        Ok(
+            match garbage_collection::collect(event, self.clocks(), stage)? {
+                Collection::Remove(_) if self.open_intent().is_some_and(is_awaited) => {
+                    Collection::Wait
+                }
+                collection @ (Collection::Keep | Collection::Wait | Collection::Remove(_)) => {
+                    collection
+                }
+            },
+        )
+    }
 }
 
 impl Vnode {
@@ -97,7 +119,7 @@ impl Trimmer<'_> {
             if !settle(self.state, self.full_sync, &entry, stage)? {
                 continue;
             }
-            match garbage_collection::collect(event, self.state.clocks(), stage)? {
+            match self.state.collect(event, stage)? {
                 Collection::Keep => {}
                 Collection::Remove(row)
                     if done.own_changes.len() < garbage_collection::PER_PASS =>

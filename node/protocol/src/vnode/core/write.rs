@@ -4,20 +4,21 @@
 use std::collections::BTreeSet;
 
 use crate::base::command::{Action, Command, FieldEdit, QuorumClocks, Rejected, Sending, Written};
-use crate::base::event::{Event, Operation};
+use crate::base::event::Event;
 use crate::base::keys::RowKey;
+use crate::base::lifetimes::Lifetimes;
 use crate::base::messages::{Change, KeyedRow, ReadRows, RowsRead};
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
-use crate::vnode::core::plan::{Body, Plan, Planned, Planner, Seen};
+use crate::vnode::core::draft::{Draft, Recording, omitted_after};
+use crate::vnode::core::plan::{Checked, Plan, Planned, Planner};
 use crate::vnode::core::state::EventOrigin;
 use crate::vnode::core::{Conditions, Limits, State, Vnode};
 use crate::vnode::retries::{Record, RowChange, may_give_evidence};
 use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
 use crdt::kinds::counter::{self, Share};
-use crdt::kinds::{Leaf, register};
-use crdt::window::Window as Lifetime;
-use crdt::{Context, Dot, Hlc, OpId, Row, Version};
+use crdt::{Actor, Context, Dot, Hlc, OpId, Row};
 
 impl Vnode {
     /// Bounds the context of a client that keeps putting without a read, where each put adds a dot.
@@ -57,7 +58,7 @@ impl Vnode {
     pub(crate) fn read_back(
         &self,
         command: &Command,
-        is_repeated: bool,
+        written: &Written,
         now_ms: Option<u64>,
         limits: &Limits,
         stage: &Stage<'_>,
@@ -80,10 +81,22 @@ impl Vnode {
             found = self.read(&read, limits, stage).ok()?;
         }
         let mut read = found.ok()?;
-        if is_repeated
+        if written.repeated
             && let Some(record) = self.state.records.get(command.operation, stage).ok()?
         {
-            show_results(&record, &mut read.rows);
+            for ((key, result), dot) in record.results().zip(record.applied.dots()) {
+                show_result(&mut read.rows, key, result, (dot, record.hlc));
+            }
+        } else if let Sending::Changes(changes) = &written.sending {
+            // Later writes may have arrived while the write's intent waited for its votes.
+            for Change { event, .. } in changes {
+                if let Some(result) = event.operation.and_then(|operation| operation.result)
+                    && counted(&read.rows, event) != Some(result.into())
+                {
+                    mutant!(LaterCountReturned => break);
+                    show_result(&mut read.rows, &event.row, result, (event.dot, event.hlc));
+                }
+            }
         }
         Some(Box::new(read))
     }
@@ -100,19 +113,39 @@ impl Vnode {
         conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<Result<Written, Rejected>, SourceError> {
+        Ok(
+            match self.decide(self.actor(), hlc, command, limits, conditions, stage)? {
+                Ok(Decision::Repeat(written)) => Ok(written),
+                Ok(Decision::Apply(plans, recording)) => {
+                    let draft = Draft::of(self.state.next_dot(), hlc, command, plans, recording);
+                    Ok(self.writer().carry_out(hlc, command, draft, stage)?)
+                }
+                Err(rejected) => Err(rejected),
+            },
+        )
+    }
+
+    /// Decides what a write does, whose events would be those of `actor`. Changes no row, event or
+    /// record.
+    pub(super) fn decide(
+        &mut self,
+        actor: Actor,
+        hlc: Hlc,
+        command: &Command,
+        limits: &Limits,
+        conditions: &Conditions,
+        stage: &Stage<'_>,
+    ) -> Checked<Decision> {
         if self.is_copying(command, stage)? {
             return Ok(Err(Rejected::StillCopying));
         }
-        if command.age_ms == 0 {
-            return self.writer().write(hlc, command, limits, conditions, stage);
-        }
-        if let Err(rejected) = self.cuts.check_room_for_retry() {
+        let is_retry = command.age_ms > 0;
+        if is_retry && let Err(rejected) = self.cuts.check_room_for_retry() {
             return Ok(Err(rejected));
         }
-        let written = self
-            .writer()
-            .write(hlc, command, limits, conditions, stage)?;
-        if written.as_ref().is_ok_and(|written| written.repeated)
+        let decision = (self.writer()).decide(actor, hlc, command, limits, conditions, stage)?;
+        if is_retry
+            && matches!(decision, Ok(Decision::Repeat(_)))
             && let Some(record) = self.state.records.get(command.operation, stage)?
         {
             // Keep the record even if the log is truncated (*recorded*): yet another attempt may
@@ -120,7 +153,7 @@ impl Vnode {
             let firsts = record.applied.spans().map(|(first, _)| first);
             self.cuts.retries.join(&firsts.collect());
         }
-        Ok(written)
+        Ok(decision)
     }
 
     /// Returns true if the operation's events arrive only at the end of a full sync. A copied total
@@ -137,23 +170,28 @@ impl Vnode {
     }
 }
 
-/// Replaces each incremented counter by its value right after the operation.
-fn show_results(record: &Record, rows: &mut Vec<KeyedRow>) {
-    for ((key, result), dot) in record.results().zip(record.applied.dots()) {
-        rows.retain(|other| other.key.head() != key.head());
-        let mut share = Share::default();
-        share.add(1, result);
-        let version = counter::version(&share, record.hlc, None);
-        let row = Row::write(dot, version, Context::default());
-        let at = rows.partition_point(|other| other.key < *key);
-        rows.insert(
-            at,
-            KeyedRow {
-                key: key.clone(),
-                row,
-            },
-        );
-    }
+/// Returns what the rows show for the counter of an increment, at the time of that increment.
+fn counted(rows: &[KeyedRow], increment: &Event) -> Option<i128> {
+    let (lifetimes, head) = (Lifetimes::of(rows), increment.row.head());
+    let mut shares = rows.iter().filter(|it| it.key.head() == head).cloned();
+    shares.try_fold(0_i128, |sum, KeyedRow { key, mut row }| {
+        // An increment that has waited for longer than its time to live still counts itself.
+        if key != increment.row {
+            lifetimes.apply(&mut row);
+            row.hide_expired(increment.hlc.milliseconds());
+        }
+        sum.checked_add(share_of(&key, &row).ok()?.value())
+    })
+}
+
+/// Replaces a counter by its value right after an increment of the share `key`.
+fn show_result(rows: &mut Vec<KeyedRow>, key: &RowKey, result: i64, (dot, hlc): (Dot, Hlc)) {
+    rows.retain(|other| other.key.head() != key.head());
+    let mut share = Share::default();
+    share.add(1, result);
+    let row = Row::write(dot, counter::version(&share, hlc, None), Context::default());
+    let (at, key) = (rows.partition_point(|other| other.key < *key), key.clone());
+    rows.insert(at, KeyedRow { key, row });
 }
 
 /// Applies the writes of clients to a vnode.
@@ -162,14 +200,15 @@ pub(super) struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn write(
+    fn decide(
         &mut self,
+        actor: Actor,
         hlc: Hlc,
         command: &Command,
         limits: &Limits,
         conditions: &Conditions,
-        stage: &mut Stage<'_>,
-    ) -> Result<Result<Written, Rejected>, SourceError> {
+        stage: &Stage<'_>,
+    ) -> Checked<Decision> {
         // The record of the first attempt may be gone by now, so this attempt could count
         // twice.
         if limits.retry_window.has_passed(command.elapsed_ms()) {
@@ -198,7 +237,11 @@ impl Writer<'_> {
             {
                 return Ok(Err(Rejected::TimeUnknown));
             }
-            return self.repeat(command, &earlier.dots, stage).map(Ok);
+            return Ok(Ok(Decision::Repeat(self.repeat(
+                command,
+                &earlier.dots,
+                stage,
+            )?)));
         }
         // These limits come after the search for earlier attempts: a retry of an applied
         // write needs no space, and must not be refused.
@@ -223,7 +266,7 @@ impl Writer<'_> {
             }
         }
         let planner = Planner::new(self.state, limits, conditions, stage);
-        let Planned { plans, is_step } = match planner.plan(hlc.milliseconds(), command)? {
+        let Planned { plans, is_step } = match planner.plan(actor, hlc.milliseconds(), command)? {
             Ok(planned) => planned,
             Err(rejected) => return Ok(Err(rejected)),
         };
@@ -239,9 +282,7 @@ impl Writer<'_> {
             }
             false => Recording::First,
         };
-        self.state.expect_unused_lifetimes(command, stage)?;
-        self.carry_out(hlc, command, plans, recording, stage)
-            .map(Ok)
+        Ok(Ok(Decision::Apply(plans, recording)))
     }
 
     /// Looks for earlier applications of the operation in this vnode. Rejects a reused id.
@@ -329,91 +370,44 @@ impl Writer<'_> {
         })
     }
 
-    /// Assigns consecutive dots to the plans, and stages their rows, events and record.
+    /// Stages the rows, the events and the record of a write.
     fn carry_out(
         &mut self,
         hlc: Hlc,
         command: &Command,
-        plans: Vec<Plan>,
-        recording: Recording,
+        mut draft: Draft,
         stage: &mut Stage<'_>,
     ) -> Result<Written, SourceError> {
-        let targets = command.targets.iter();
-        let mut contexts: Vec<Context> = targets.map(|target| target.context.clone()).collect();
-        let mut changes = Vec::with_capacity(plans.len());
+        self.state.expect_unused_lifetimes(command, stage)?;
+        let recording = draft.recording;
         let mut changed_rows = Vec::new();
-        let mut omitted = DotSet::default();
-        let first = self.state.next_dot().counter;
-        // Each event names the whole span, so that other owners can apply the batch
-        // atomically.
-        let last = first + (plans.len() as u64).saturating_sub(1);
-        for plan in plans {
-            let dot = Dot::new(self.state.actor, first + changes.len() as u64);
-            debug_assert_eq!(dot, self.state.next_dot(), "the own dots have no gaps");
-            let event = Event {
-                dot,
-                covers: plan.covers(dot, command),
-                row: plan.row,
-                first,
-                last,
-                hlc,
-                operation: (recording != Recording::Never).then_some(Operation {
-                    id: command.operation,
-                    digest: command.digest,
-                    effect: plan.body.effect(),
-                    result: plan.result,
-                }),
-            };
-            if let Some(context) = contexts.get_mut(plan.target) {
-                // An increment's dot covers the share's whole total. If that includes increments
-                // which the client has not seen, the dot must stay out of the client's context.
-                let is_unseen =
-                    |share| Seen::of(&event.row, &plan.before, share, context) != Seen::All;
-                let hides_others = matches!(&plan.body, Body::Added(share, _) if is_unseen(share));
-                if hides_others {
-                    omitted.insert(event.dot);
-                } else {
-                    context.insert(event.dot);
-                }
-                context.join(&Context::of(plan.beside));
-            }
-            let asked_ms = command.remaining_ttl_ms(plan.target);
-            let ttl_ms = plan.kept_ttl.map_or(asked_ms, |kept| kept.left_ms);
-            let timestamp = plan
-                .default_timestamp
-                .unwrap_or_else(|| register::ordinary_timestamp(hlc));
-            let delta = delta(
-                plan.body,
-                &event,
-                timestamp,
-                plan.context,
-                ttl_ms,
-                plan.lifetime,
+        let rows_before = std::mem::take(&mut draft.rows_before);
+        for (Change { event, delta }, before) in draft.changes.iter().zip(rows_before) {
+            debug_assert_eq!(
+                event.dot,
+                self.state.next_dot(),
+                "the own dots have no gaps"
             );
             if recording == Recording::Again
                 || self.state.records.may_have_aliases(&event.row)
                 || self.state.may_count_twice(&event.row)
-                || may_give_evidence(&event, &delta, &plan.before)
+                || may_give_evidence(event, delta, &before)
             {
                 // The plan does not show cleared versions, but these may have aliases here, too.
                 let covered = delta.context().clone();
                 changed_rows.push((event.row.clone(), stage.row(&event.row)?, covered));
             }
+            let is_first = event.dot.counter == event.first;
             let origin = if recording == Recording::Deferred {
                 EventOrigin::Deferred
-            } else if command.age_ms > 0 && changes.is_empty() && recording != Recording::Never {
+            } else if command.age_ms > 0 && is_first && recording != Recording::Never {
                 EventOrigin::Retry
             } else {
                 EventOrigin::Other
             };
-            self.state.apply(&event, plan.before, &delta, origin, stage);
-            debug_assert!(
-                self.state.clock.contains(dot),
-                "the clock grows with the rows"
-            );
-            changes.push(Change { event, delta });
+            self.state.apply(event, before, delta, origin, stage);
         }
-        let events: Vec<&Event> = changes.iter().map(|change| &change.event).collect();
+        let events: Vec<&Event> = draft.changes.iter().map(|change| &change.event).collect();
         let id = command.operation;
         match recording {
             Recording::Again => self.state.record_events(&events, stage)?,
@@ -422,39 +416,12 @@ impl Writer<'_> {
             Recording::Never => {}
         }
         // This comes last, since removals of aliases and cancellations take further dots.
-        changes.extend(self.follow_up(hlc, id, &changed_rows, stage)?);
-        Ok(Written {
-            sending: if changes.is_empty() {
-                self.sending_of_no_change(command)
-            } else {
-                Sending::Changes(changes)
-            },
-            contexts,
-            omitted: omitted_after(command, omitted),
-            repeated: false,
-            is_unfinished: recording == Recording::Never,
-            rows: None,
-            end: None,
-            at_ms: 0,
-        })
-    }
-
-    /// Returns what the owners must confirm for a write that changes nothing. Such a write relies
-    /// on earlier events, such as the first of two deletes, which a power failure could still undo.
-    fn sending_of_no_change(&self, command: &Command) -> Sending {
-        mutant!(UnchangedAcknowledgedAtOnce => return Sending::Nothing);
-        let State {
-            clock, owners, log, ..
-        } = &*self.state;
-        let unsafe_events = clock.dots().difference(&owners.durable_everywhere());
-        let mut keys = command.targets.iter().map(|target| &target.prefix);
-        // A stand-in knows no owners, and its coordinator refuses the write.
-        if !owners.are_known() || keys.all(|key| log.possibly_of(&unsafe_events, key).is_empty()) {
-            return Sending::Nothing;
+        (draft.changes).extend(self.follow_up(hlc, id, &changed_rows, stage)?);
+        let mut written = draft.into_written(command);
+        if written.sending == Sending::Nothing {
+            written.sending = self.state.sending_of_no_change(command);
         }
-        // Older events may be a backlog that an owner cannot pull in time. The clock query has
-        // found them at w owners, and an owner that confirms anything syncs all that it has.
-        Sending::Again(unsafe_events.intersection(&log.recent_of(&command.tokens())))
+        Ok(written)
     }
 
     /// Removes the aliases and cancels the duplicates that a write has outdated. Each row comes
@@ -486,15 +453,24 @@ impl Writer<'_> {
     }
 }
 
-/// Returns each actor's last increment that the contexts leave out after a command.
-fn omitted_after(command: &Command, mut omitted: DotSet) -> DotSet {
-    for target in &command.targets {
-        omitted.join(&target.omitted);
+impl State {
+    /// Returns what the owners must confirm for a write that changes nothing. Such a write relies
+    /// on earlier events, such as the first of two deletes, which a power failure could still undo.
+    pub(super) fn sending_of_no_change(&self, command: &Command) -> Sending {
+        mutant!(UnchangedAcknowledgedAtOnce => return Sending::Nothing);
+        let Self {
+            clock, owners, log, ..
+        } = self;
+        let unsafe_events = clock.dots().difference(&owners.durable_everywhere());
+        let mut keys = command.targets.iter().map(|target| &target.prefix);
+        // A stand-in knows no owners, and its coordinator refuses the write.
+        if !owners.are_known() || keys.all(|key| log.possibly_of(&unsafe_events, key).is_empty()) {
+            return Sending::Nothing;
+        }
+        // Older events may be a backlog that an owner cannot pull in time. The clock query has
+        // found them at w owners, and an owner that confirms anything syncs all that it has.
+        Sending::Again(unsafe_events.intersection(&log.recent_of(&command.tokens())))
     }
-    let actors = omitted.ranges().map(|(actor, ..)| actor);
-    actors
-        .map(|actor| Dot::new(actor, omitted.last(actor)))
-        .collect()
 }
 
 /// The traces of earlier attempts of an operation.
@@ -504,60 +480,11 @@ struct Earlier {
     is_recorded: bool,
 }
 
-/// How an applied operation is recorded for retries.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Recording {
-    /// The events are added to an existing record.
-    Again,
-    /// A new record is stored.
-    First,
-    /// Only the event log holds the record, since the client may soon report the operation as
-    /// finished.
-    Deferred,
-    /// No record: the events are one step of a delete, which the next attempt has to continue.
-    Never,
-}
-
-/// Builds the delta of an event. The new version has `timestamp`, and expires `ttl_ms` after the
-/// event.
-fn delta(
-    body: Body,
-    event: &Event,
-    timestamp: Hlc,
-    mut context: Context,
-    ttl_ms: Option<u64>,
-    lifetime: Option<Lifetime>,
-) -> Row {
-    let hlc = event.hlc;
-    // A clear or a reset never expires, or the removed data would come back.
-    let is_removal = event.row.leaf() == Leaf::Cleared || matches!(body, Body::Reset(_));
-    let may_expire = !is_removal && event.row.lifetime().is_none();
-    let body = match body {
-        Body::None => {
-            // Such an event is expected to leave a version, so a removal covers its own dot (I2).
-            if event.has_version() {
-                context.insert(event.dot);
-            }
-            return Row::delete(context);
-        }
-        Body::Bytes(body) | Body::Reset(body) | Body::Rights(body, _) => body,
-        Body::Added(mut share, amount) => {
-            share.add(event.dot.counter, amount);
-            share.encode()
-        }
-    };
-    let ttl_ms = ttl_ms.filter(|_| may_expire);
-    let version = Version {
-        hlc: timestamp,
-        op: event.operation.map(|operation| operation.id),
-        expires_ms: ttl_ms.map(|ttl| hlc.milliseconds().saturating_add(ttl)),
-        body,
-    };
-    let delta = Row::write(event.dot, version, context);
-    match lifetime.filter(|_| may_expire) {
-        Some(lifetime) => delta.in_window(lifetime),
-        None => delta,
-    }
+/// What a write does at a vnode.
+pub(super) enum Decision {
+    /// The write was applied before.
+    Repeat(Written),
+    Apply(Vec<Plan>, Recording),
 }
 
 /// Decodes the share of a counter in a row.

@@ -41,15 +41,13 @@ pub(crate) enum Collection {
     Remove(Row),
 }
 
-/// Decides whether the row of `event` is a fully reset share that this vnode may remove.
+/// Decides whether the row of `event`, whose actor is this vnode's own, is a fully reset share that
+/// may be removed.
 pub(crate) fn collect(
     event: &Event,
     clocks: Clocks<'_>,
     stage: &Stage<'_>,
 ) -> Result<Collection, SourceError> {
-    if event.row.actor() != Some(clocks.actor) {
-        return Ok(Collection::Keep);
-    }
     Ok(match reset_share(event, stage)? {
         None => Collection::Keep,
         Some(row) if clocks.owners.hold_durably(&row) => Collection::Remove(row),

@@ -12,6 +12,8 @@ pub(crate) struct Filling {
     /// The owners that have been asked to compare clocks since then.
     asked: BTreeSet<NodeId>,
     clocks: FirstClocks,
+    /// The vnode has taken over the pledges that all other owners have reported since then.
+    pub(crate) has_pledges: bool,
 }
 
 impl Filling {

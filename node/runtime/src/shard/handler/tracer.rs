@@ -81,7 +81,7 @@ impl Tracer {
             let name = match request {
                 PeerRequest::Read(_) | PeerRequest::CompareKeys(_) => "replica read",
                 PeerRequest::Repair { .. } => "replica repair",
-                PeerRequest::Strong(..) => "replica vote",
+                PeerRequest::Strong(..) | PeerRequest::Intent(..) => "replica vote",
                 _ => "replica write",
             };
             let span = Span {

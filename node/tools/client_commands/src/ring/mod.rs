@@ -130,9 +130,9 @@ pub enum RingCommand {
         #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
         wait: Option<Duration>,
     },
-    /// Let strong keys continue where most of their owners have lost their data.
+    /// Let conditional writes and strong keys continue where most owners have lost their data.
     ///
-    /// Such a partition refuses requests, because acknowledged writes may be missing. After this
+    /// Such a partition refuses them, because acknowledged writes may be missing. After this
     /// command it continues with what its owners still have: keys can have older values, and a
     /// lease can have two holders for one time to live. Versions and fencing tokens still grow,
     /// provided that the nodes have the right time. `ring remove --accept-data-loss` includes this
@@ -214,10 +214,9 @@ impl RingCommand {
             Self::History => plan::history(view, output),
             Self::AcceptLoss { .. } => {
                 output.note(
-                    "for an hour, strong keys whose owners have lost data continue with what is \
-                     left, \
-                     once all owners are up and have caught up; `starling status` shows which \
-                     keys still wait",
+                    "for an hour, conditional writes and strong keys whose owners have lost data \
+                     continue with what is left, once all owners are up and have caught up; \
+                     `starling status` shows which keys still wait",
                 );
                 Ok(Exit::Done)
             }

@@ -88,6 +88,20 @@ fn an_overwritten_value_that_arrives_after_a_short_pull_stays_overwritten() {
 }
 
 #[test]
+fn a_short_pull_brings_the_event_that_the_wanted_one_has_overwritten() {
+    assert_catches(Mutant::OverwrittenAttemptNotSent, || {
+        let mut owners = lagging();
+        for key in ["a", "b", "c"] {
+            owners.cluster.put(owners.other, key).unwrap();
+        }
+        let first = owners.cluster.write_at(owners.other, offer(1, 5), false);
+        let first = dots_of(&first.unwrap())[0];
+        let bundle = apply_and_pull(&mut owners, offer(2, 7));
+        bundle.events.iter().any(|event| event.dot == first)
+    });
+}
+
+#[test]
 fn an_owner_that_missed_a_delete_keeps_no_first_try_when_it_acknowledges_the_next_delete() {
     assert_catches(Mutant::RemovalLeavesAlias, || {
         let mut owners = Owners::new(0);

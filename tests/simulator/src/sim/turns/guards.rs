@@ -1,5 +1,4 @@
-//! The conditions that the client gives the writes of documents and of `update`, and the withdrawal
-//! of a refused write that another owner may have applied.
+//! The conditions that the client gives the writes of documents and of `update`.
 //!
 //! A lone caller has no rival, so half of its guards are drawn at random. Such a guard may fail
 //! now, and hold again when an abandoned attempt arrives. The model then shows whether a write that
@@ -7,20 +6,14 @@
 
 use fastrand::Rng;
 
-use super::Current;
 use crate::sim::calls::CallEnd;
-use wire::{
-    FailureKind, Kind, Requirement, Response, Withdrawal, WithdrawalStep, WriteItem,
-    fingerprint_in, hash_of_value,
-};
+use wire::{FailureKind, Kind, Requirement, Response, WriteItem, fingerprint_in, hash_of_value};
 
-/// The condition of a write, and the owners that may have applied the write.
+/// The condition of a write.
 #[derive(Debug, Default)]
 pub(super) struct Guard {
     requirements: Vec<Requirement>,
     fingerprint: Option<u64>,
-    withdrawal: Withdrawal,
-    is_refused: bool,
 }
 
 impl Guard {
@@ -48,47 +41,17 @@ impl Guard {
         guard
     }
 
-    /// Returns the next step of the withdrawal, once an owner has refused the write.
-    pub(super) fn step(&self) -> Option<WithdrawalStep> {
-        self.is_refused.then(|| self.withdrawal.step())
-    }
-
-    /// Adds the condition to a write, or turns the write into its withdrawal.
+    /// Adds the condition to a write.
     pub(super) fn apply(&self, item: &mut WriteItem) {
-        if let Some(WithdrawalStep::Withdraw(_)) = self.step() {
-            item.edits = vec![Withdrawal::edit()];
-            item.context.clear();
-        } else {
-            item.requirements.clone_from(&self.requirements);
-            item.only_if_current = self.fingerprint.is_some();
-            item.fingerprint = self.fingerprint;
-        }
+        item.requirements.clone_from(&self.requirements);
+        item.only_if_current = self.fingerprint.is_some();
+        item.fingerprint = self.fingerprint;
     }
-}
 
-impl Current {
-    /// Handles the end of a call. Returns true if the call was a withdrawal or was refused, so that
-    /// its reply says nothing more about the write.
-    pub(super) fn handle_guarded_call(&mut self, end: &CallEnd) -> bool {
-        let guard = &mut self.guard;
-        let failure = end.reply.as_ref().map(|reply| match &reply.response {
-            Response::Failed(failure) => Some(failure.kind),
-            _ => None,
-        });
-        match (guard.step(), failure) {
-            (Some(WithdrawalStep::Withdraw(node)), Some(None)) => {
-                guard.withdrawal.handle_withdrawn(node);
-            }
-            (Some(WithdrawalStep::Withdraw(node)), Some(Some(FailureKind::BadOperation))) => {
-                guard.withdrawal.handle_used_id(node);
-            }
-            (Some(_), _) => return false,
-            (None, _) => {
-                guard.withdrawal.add_doubtful(&end.doubtful_nodes);
-                let has_condition = guard.fingerprint.is_some() || !guard.requirements.is_empty();
-                guard.is_refused = has_condition && failure == Some(Some(FailureKind::NotCurrent));
-            }
-        }
-        guard.is_refused
+    /// Returns true if a call has ended because this condition did not hold.
+    pub(super) fn has_failed(&self, end: &CallEnd) -> bool {
+        let response = end.reply.as_ref().map(|reply| &reply.response);
+        (self.fingerprint.is_some() || !self.requirements.is_empty())
+            && matches!(response, Some(Response::Failed(it)) if it.kind == FailureKind::NotCurrent)
     }
 }

@@ -34,7 +34,7 @@ pub(crate) use requests::TurnBucket;
 use requests::Wish;
 use wire::{
     Edit, Expiry, FailureCode, Key, Kind, OperationId, Part, ReadRequest, Request, Response, Scope,
-    State, WithdrawalStep, WriteItem, WriteRequest,
+    State, WriteItem, WriteRequest,
 };
 
 /// The keys that are used in turns.
@@ -227,13 +227,7 @@ impl Simulation {
         ));
         owners.retain(|&owner| region_of(&self.plan, owner) == 0);
         let is_spread = self.plan.is_small() || self.random.bool();
-        let current = self.turns.keys[index].current.as_ref();
-        let mut owners = match current.and_then(|current| current.guard.step()) {
-            Some(WithdrawalStep::Withdraw(node) | WithdrawalStep::Confirm(node)) => {
-                vec![self.index_of(node)]
-            }
-            Some(WithdrawalStep::NotApplied) | None => self.in_client_order(owners, is_spread),
-        };
+        let mut owners = self.in_client_order(owners, is_spread);
         self.spare_struck_node(index, &mut owners);
         let request = self.turn_request(index, key);
         self.call(Caller::Turn(index), request, &owners);
@@ -375,7 +369,7 @@ impl Simulation {
         }
     }
 
-    /// Handles a page, an inconclusive excerpt, a refusal or a withdrawal. Returns any other end.
+    /// Handles a page, an inconclusive excerpt or a refusal. Returns any other end.
     fn handle_step_of_turn(&mut self, index: usize, end: CallEnd) -> Option<CallEnd> {
         let key = &mut self.turns.keys[index];
         let Some(current) = &mut key.current else {
@@ -388,21 +382,14 @@ impl Simulation {
             }
         } else if current.must_read_whole(&end) {
             current.part = Part::Whole;
-        } else if current.handle_guarded_call(&end) {
-            current.may_be_applied |= end.has_unknown_attempt;
-            let (began, was_in_doubt) = (current.began, current.may_be_applied);
-            let is_settled = current.guard.step() == Some(WithdrawalStep::NotApplied);
-            // An owner cannot answer for the disk that it has lost, and only maps are withdrawn.
-            let cannot_tell = key.bucket.kind != Kind::Map
-                || self.nodes.iter().any(|node| node.disk_since >= began)
-                || self.has_truncated_attempt(index);
-            if was_in_doubt && cannot_tell {
+        } else if current.guard.has_failed(&end) {
+            let was_in_doubt = current.may_be_applied || end.has_unknown_attempt;
+            key.current = None;
+            if was_in_doubt && !end.is_final {
                 self.leave_turn_key(index);
-            } else if is_settled {
-                self.coverage
-                    .add("a write was withdrawn", was_in_doubt.into());
-                self.turns.keys[index].current = None;
             }
+            self.coverage
+                .add("a refusal was final", end.is_final.into());
         } else {
             return Some(end);
         }
@@ -432,7 +419,14 @@ impl Simulation {
                 if matches!(self.turns.keys[index].next, NextTurn::Undo(_)) {
                     pause = 2 * MS;
                 }
-                self.end_turn(index, current, written.state, written.ttl_ms);
+                // A write whose map has expired meanwhile returns its counts, but no other field.
+                let is_gone = written.ttl_ms == Some(0);
+                let has_only_counts = |state: &State| {
+                    matches!(state, State::Map(fields) if !fields.is_empty()
+                        && fields.iter().all(|field| field.kind == wire::Kind::Counter))
+                };
+                let state = written.state.filter(|it| !(is_gone && has_only_counts(it)));
+                self.end_turn(index, current, state, written.ttl_ms);
                 if had_lifetime
                     && !is_undone
                     && self.turns.keys[index].model.may_be_missing()

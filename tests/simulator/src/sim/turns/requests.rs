@@ -57,6 +57,7 @@ impl TurnBucket {
         let mut all = Vec::new();
         let (is_hurried, has_time) = (plan.is_small(), plan.has_agreed_time());
         let expiries: &[bool] = match plan.world {
+            World::Contests => &[false],
             _ if !plan.workloads.has_turns && !plan.workloads.has_rivals => return all,
             World::Large => &[false, has_time],
             World::Lifetimes => &[has_time],

@@ -81,6 +81,7 @@ impl TestCall {
             is_starting: false,
             is_over_quota: false,
             is_node_lost: false,
+            is_final: false,
         };
         let decision = self
             .retry
@@ -196,6 +197,7 @@ fn a_refused_spend_is_retried_at_the_owner_that_has_asked_for_rights() {
             is_starting: false,
             is_over_quota: false,
             is_node_lost: false,
+            is_final: false,
         };
         let now = call.now;
         let decision = call
@@ -252,6 +254,7 @@ fn a_node_may_ask_for_a_longer_pause() {
         is_starting: false,
         is_over_quota: false,
         is_node_lost: false,
+        is_final: false,
     };
     let decision = call
         .retry
@@ -332,6 +335,7 @@ fn the_outcome_covers_both_of_two_parallel_attempts() {
             is_starting: false,
             is_over_quota: false,
             is_node_lost: false,
+            is_final: false,
         },
     );
     let refused = Cause::Failed(FailureKind::Unavailable);

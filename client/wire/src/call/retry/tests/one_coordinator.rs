@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use super::{A, B, OWNERS};
 use crate::call::tests::write;
-use crate::call::{
-    Access, AttemptReport, Budget, Call, CallSettings, Cause, DEFAULT_GRACE, Decision, Ranking,
-};
+use crate::call::{Access, AttemptReport, Budget, Call, CallSettings, Cause, Decision, Ranking};
 use crate::{Failure, FailureCode, FailureKind, Mutation, Outcome, Request};
 
 fn conditional() -> Request {
@@ -24,6 +22,7 @@ fn refusal(kind: FailureKind, code: Option<FailureCode>, retry_after_ms: u32) ->
         retry_after_ms,
         code,
         key: None,
+        is_final: false,
     };
     AttemptReport::of_failure(A, &failure)
 }
@@ -42,14 +41,13 @@ fn full_queue() -> AttemptReport {
 
 /// Lets the attempts at A fail in these ways, and in the last one from then on. Returns after how
 /// many milliseconds B is asked, or `None` if the call ends at A.
-fn leaves_after(request: &Request, grace: Duration, failures: &[AttemptReport]) -> Option<u128> {
+fn leaves_after(request: &Request, failures: &[AttemptReport]) -> Option<u128> {
     let mut now = Duration::ZERO;
     let (mut ranking, mut budget) = (Ranking::default(), Budget::new(now));
     let settings = CallSettings {
         access: Access::Write,
         timeout: Duration::from_secs(6),
         max_retries: 10,
-        grace,
         may_hedge: true,
         is_large: false,
     };
@@ -71,17 +69,15 @@ fn leaves_after(request: &Request, grace: Duration, failures: &[AttemptReport]) 
 }
 
 #[test]
-fn a_conditional_write_stays_with_an_overloaded_owner_for_its_grace() {
-    let leaves = |grace, failure| leaves_after(&conditional(), grace, &[failure]);
-    assert_eq!(leaves(DEFAULT_GRACE, overload()), Some(1_100));
-    assert_eq!(leaves(DEFAULT_GRACE, full_queue()), Some(1_020));
-    assert_eq!(leaves(Duration::MAX, overload()), Some(2_100));
-    assert_eq!(leaves(Duration::ZERO, overload()), Some(100));
+fn a_conditional_write_stays_with_an_overloaded_owner_for_a_second() {
+    let leaves = |failure| leaves_after(&conditional(), &[failure]);
+    assert_eq!(leaves(overload()), Some(1_100));
+    assert_eq!(leaves(full_queue()), Some(1_020));
 }
 
 #[test]
 fn a_quota_never_moves_a_conditional_write() {
-    let leaves = |failures| leaves_after(&conditional(), DEFAULT_GRACE, failures);
+    let leaves = |failures| leaves_after(&conditional(), failures);
     let failures = [overload(), quota(), full_queue()];
     assert_eq!(leaves(&failures[..2]), None);
     assert_eq!(leaves(&failures), None);
@@ -91,7 +87,7 @@ fn a_quota_never_moves_a_conditional_write() {
 fn a_plain_write_leaves_a_busy_owner() {
     let plain = Request::Write(write(Mutation::Increment(1)));
     for failure in [overload(), quota()] {
-        assert_eq!(leaves_after(&plain, DEFAULT_GRACE, &[failure]), Some(100));
+        assert_eq!(leaves_after(&plain, &[failure]), Some(100));
     }
 }
 
@@ -104,7 +100,7 @@ fn a_conditional_write_leaves_an_owner_that_cannot_serve_at_once() {
         refusal(FailureKind::DiskFull, None, 0),
         refusal(FailureKind::Storage, None, 0),
     ] {
-        let left = leaves_after(&conditional(), DEFAULT_GRACE, &[failure]);
+        let left = leaves_after(&conditional(), &[failure]);
         assert_eq!(left, Some(0), "{failure:?}");
     }
 }
@@ -113,13 +109,7 @@ fn a_conditional_write_leaves_an_owner_that_cannot_serve_at_once() {
 fn a_conditional_write_passes_over_an_unreachable_owner_but_not_an_avoided_one() {
     let first = |ranking: &Ranking| {
         let mut nodes = OWNERS;
-        ranking.order_for(
-            Duration::ZERO,
-            &conditional(),
-            DEFAULT_GRACE,
-            &[],
-            &mut nodes,
-        );
+        ranking.order_for(Duration::ZERO, &conditional(), &[], &mut nodes);
         nodes[0]
     };
     let mut ranking = Ranking::default();

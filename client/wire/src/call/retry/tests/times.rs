@@ -84,6 +84,7 @@ fn a_retry_is_free_if_the_program_noticed_the_timeout_late() {
         is_starting: false,
         is_over_quota: false,
         is_node_lost: false,
+        is_final: false,
     };
     let mut end = |took| {
         call.retry.handle_attempt_end(Duration::ZERO, took);

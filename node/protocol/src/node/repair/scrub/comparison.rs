@@ -139,6 +139,8 @@ impl Question {
                     | PeerReply::Strong(_)
                     | PeerReply::Surveyed(_)
                     | PeerReply::Consent(_)
+                    | PeerReply::LastConsent(_)
+                    | PeerReply::Intent(_)
                     | PeerReply::KeysCompared(_)
                     | PeerReply::Journal(_)
                     | PeerReply::Relayed(_)

@@ -360,6 +360,7 @@ fn refused(kind: FailureKind, message: impl Into<String>) -> Failure {
         retry_after_ms: 0,
         code: None,
         key: None,
+        is_final: false,
     }
 }
 

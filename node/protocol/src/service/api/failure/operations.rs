@@ -57,6 +57,10 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
         ),
         OperationError::Strong(failure) => of_strong(failure, work),
         OperationError::Rejected(rejected) => of_rejected(rejected),
+        OperationError::FinallyRejected(rejected) => Failure {
+            is_final: true,
+            ..of_rejected(rejected)
+        },
         OperationError::Refused(refusal) => of_refusal(refusal, work),
         OperationError::TooFewAnswers {
             answered,
@@ -71,7 +75,7 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
             outcome: Outcome::MaybeApplied,
             ..refused(
                 FailureKind::Timeout,
-                "the deadline passed before the node confirmed the write; it may have been \
+                "the node could not confirm the write in time; it may have been \
                  applied, and would then reach all replicas: try again with the same operation id",
             )
         },
@@ -253,6 +257,13 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
         Rejected::OwnersDiffer | Rejected::Unheard => {
             refused(FailureKind::Unavailable, OWNERS_DIFFER)
         }
+        Rejected::NoVotes => refused(
+            FailureKind::Unavailable,
+            "a conditional write needs the votes of most owners of its key, and an owner with a new \
+             disk votes only after it has heard all others; nothing was written: try again, and \
+             start any node that `starling status` shows as down; if most owners have lost their \
+             disks, see `starling ring accept-loss --help`",
+        ),
         Rejected::TimeUnknown => time_unknown(),
         Rejected::StillCopying => still_copying(),
         Rejected::DiskFull => refused(FailureKind::DiskFull, DISK_FULL),

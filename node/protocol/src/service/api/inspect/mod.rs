@@ -233,6 +233,7 @@ fn absent(node: NodeId, name: String, error: OperationError) -> ReplicaState {
         | OperationError::RegionUnavailable { .. }
         | OperationError::TooFewOwners { .. }
         | OperationError::Rejected(_)
+        | OperationError::FinallyRejected(_)
         | OperationError::Refused(_)
         | OperationError::Unconfirmed { .. }
         | OperationError::SessionBehind

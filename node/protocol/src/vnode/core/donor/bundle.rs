@@ -12,7 +12,8 @@
 //! - for a row in a cleared range, the row of the clear.
 //!
 //! If the receiver lacks more events than a search of the log may read, each row names them in its
-//! context instead. Counters and strong keys also bring their own events from beyond the search.
+//! context instead. Counters and strong keys also bring their own events from beyond the search, and
+//! a wanted event brings those that it has overwritten.
 //!
 //! The record goes along in a full sync too, although all records follow the rows there. While a
 //! page is under way, the receiver may get a retry of the operation, and its removal.
@@ -177,6 +178,7 @@ impl<'a> BundleBuilder<'a> {
                 continue;
             }
             let mut events = self.wanted.remove(&key).unwrap_or_default();
+            self.add_overwritten(&mut events)?;
             events.extend(self.others.remove(&key).unwrap_or_default());
             if self.rows.insert(key.clone()) {
                 queue.extend(self.donor.rows.clears.around(&key).cloned());
@@ -269,6 +271,26 @@ impl<'a> BundleBuilder<'a> {
         }
         self.history_left -= events.len();
         Ok(events)
+    }
+
+    /// Adds the events of the versions that `events` have overwritten, if the search has not reached
+    /// them. Without those, the receiver could not tell that a late attempt is safe to remove.
+    fn add_overwritten(&mut self, events: &mut Vec<Event>) -> Result<(), SourceError> {
+        mutant!(OverwrittenAttemptNotSent => return Ok(()));
+        if self.beyond.is_empty() {
+            return Ok(());
+        }
+        let mut known: DotSet = events.iter().map(|event| event.dot).collect();
+        let (mut next, most) = (0, events.len() + MAX_OVERWRITTEN);
+        while let Some(event) = events.get(next).filter(|_| events.len() < most) {
+            let lacked = event.covers.intersection(&self.beyond).difference(&known);
+            for dot in lacked.iter().take(MAX_OVERWRITTEN) {
+                events.extend(self.donor.log.event(dot, self.stage)?);
+            }
+            known.join(&lacked);
+            next += 1;
+        }
+        Ok(())
     }
 
     /// Adds the records of the known duplicates in a share, whose events may not all fit into the
@@ -373,6 +395,9 @@ const BYTES_PER_EVENT: usize = 160;
 const FULL_BYTES: usize = wire::MAX_MESSAGE / 2;
 /// The size above which a bundle leaves spans incomplete. A larger answer could never be sent.
 const MOST_BYTES: usize = wire::MAX_MESSAGE / 8 * 7;
+/// How far a row's chain of overwritten versions is followed. A paused owner has about one late
+/// attempt for each client of a key, and a hot row's whole history would crowd out other rows.
+const MAX_OVERWRITTEN: usize = 64;
 /// The most events of histories that a bundle adds beyond the results of the first search. A
 /// peer that lacks more gets the rest later.
 const MAX_HISTORY: usize = 16_384;

@@ -68,7 +68,7 @@ pub(super) struct Folds {
 pub(crate) struct Barrier {
     /// The events that this vnode had before the survey, and that every owner holds durably.
     pub(crate) settled: DotSet,
-    /// The current actors of the owners.
+    /// The current actors of the owners, and those of their open intents.
     pub(crate) running: BTreeSet<Actor>,
     /// The actors with an event whose operation was applied more than once.
     pub(crate) duplicated: BTreeSet<Actor>,
@@ -133,7 +133,7 @@ impl State {
         let last = self.rows.folds.last.as_ref();
         let mut ended = 0;
         for KeyedRow { key, row } in shares {
-            let Some(actor) = key.actor().filter(|&actor| actor != self.actor) else {
+            let Some(actor) = key.actor().filter(|&actor| !self.is_own(actor)) else {
                 continue;
             };
             let is_known = last.is_none_or(|last| last.nodes.contains(&NodeId(actor.node)));
@@ -176,6 +176,9 @@ impl Vnode {
             clock: self.state.clock.clone(),
             durable: self.state.owners.durable().clone(),
             duplicates: self.state.records.duplicates.dots(),
+            intent_actors: (self.state.actors_of_intents().into_iter())
+                .map(|actor| (actor.node, actor.nonce))
+                .collect(),
         })
     }
 }

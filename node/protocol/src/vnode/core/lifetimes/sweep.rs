@@ -209,6 +209,11 @@ impl LifetimeSweeper<'_> {
     }
 
     fn has_passed_barrier(&mut self, awaited: Awaited, now: Time) -> bool {
+        if let Some(before) = self.state.durable_before_intent().cloned()
+            && !before.dots().covers(&self.queue().lane(awaited).barrier)
+        {
+            return false;
+        }
         mutant!(SweptUnheard => return true);
         let State {
             rows,

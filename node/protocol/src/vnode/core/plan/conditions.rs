@@ -9,6 +9,7 @@ use crate::base::keys::{Bounds, RowKey};
 use crate::base::messages::Excerpt;
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
+use crate::vnode::core::plan::second_copies::Copies;
 use crate::vnode::core::plan::{Checked, Planner};
 use crdt::Row;
 use crdt::kinds::counter::Share;
@@ -55,8 +56,7 @@ impl Planner<'_> {
     fn is_current(&self, target: &Target) -> Result<bool, SourceError> {
         let whole = || target.prefix.field_range(&Path::root());
         let Some(read) = &target.fingerprint else {
-            let is_new = |dot: &_| !target.context.contains(*dot);
-            return Ok(!self.find(&whole(), |_, row| row.versions().keys().any(is_new))?);
+            return self.has_seen_all(target);
         };
         if let Some(excerpt) = &read.excerpt {
             return Ok(self.fingerprint_of(excerpt)? == read.hash);
@@ -65,14 +65,35 @@ impl Planner<'_> {
             // A cancelled increment has a version but no value, and must not block a creation.
             return Ok(!self.find(&whole(), shows_something)?);
         }
-        let mut hash = NOTHING_SHOWN;
+        let (mut hash, mut copies) = (NOTHING_SHOWN, Copies::default());
         self.find(&whole(), |key, row| {
             if read.leaf.is_none_or(|leaf| leaf == key.leaf()) {
                 hash = with_row(hash, key, row);
+                self.note_copies(key, row, &mut copies);
             }
             false
         })?;
-        Ok(hash == read.hash)
+        Ok(hash == read.hash || self.other_fingerprints(hash, &copies)?.contains(&read.hash))
+    }
+
+    /// Returns true if the client's context covers each visible version, or an alias of it.
+    fn has_seen_all(&self, target: &Target) -> Result<bool, SourceError> {
+        let (mut unseen, mut copies) = (Vec::new(), Copies::default());
+        let whole = target.prefix.field_range(&Path::root());
+        let has_other = self.find(&whole, |key, row| {
+            let before = (unseen.len(), copies.len());
+            let dots = row.versions().keys().copied();
+            unseen.extend(dots.filter(|&dot| !target.context.contains(dot)));
+            if unseen.len() > before.0 {
+                self.note_copies(key, row, &mut copies);
+            }
+            unseen.len() > before.0 && copies.len() == before.1
+        })?;
+        if has_other || unseen.is_empty() {
+            return Ok(!has_other);
+        }
+        let seen = self.seen_copies(&copies, &target.context)?;
+        Ok(unseen.into_iter().all(|dot| seen.contains(dot)))
     }
 
     fn fingerprint_of(&self, excerpt: &Excerpt) -> Result<u64, SourceError> {

@@ -20,7 +20,7 @@
 
 use crate::base::command::{Command, PENDING, Rejected, Target};
 use crate::base::storage::SourceError;
-use crate::mutants::mutant;
+use crate::mutants::{Mutant, is_active, mutant};
 use crate::vnode::core::plan::{Body, Plan, Planner};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -94,10 +94,14 @@ impl Planner<'_> {
     }
 
     /// Plans an empty event for a retry that changes nothing, so that the retry leaves a record
-    /// (*recorded*). Otherwise a late attempt could still find something to change.
+    /// (*recorded*). Otherwise a late attempt could still find something to change. In an intent,
+    /// so does a first try whose id other processes may use too.
     pub(super) fn leave_record(&mut self, command: &Command) -> Result<(), SourceError> {
         mutant!(RetryLeavesNoRecord => return Ok(()));
-        let needs_event = self.retry.is_some() && self.plans.is_empty();
+        let is_shared = self.actor != self.vnode.actor
+            && command.finished.is_none()
+            && !is_active(Mutant::KeyedNoChangeUnrecorded);
+        let needs_event = (self.retry.is_some() || is_shared) && self.plans.is_empty();
         if let Some(target) = command.targets.last().filter(|_| needs_event) {
             let key = target.prefix.cleared(&Path::root(), ClearScope::Below);
             let row = self.stage.row(&key)?;

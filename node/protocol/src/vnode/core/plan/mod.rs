@@ -19,6 +19,7 @@ mod offers;
 mod old_contexts;
 mod outdone;
 mod results;
+mod second_copies;
 mod seen_shares;
 mod siblings;
 mod size;
@@ -46,7 +47,7 @@ use crdt::kinds::map::Path;
 use crdt::kinds::rules::{Duplicates, Update, UpdateError};
 use crdt::kinds::{Edit, Leaf};
 use crdt::window::Window as Lifetime;
-use crdt::{Context, Dot, Hlc, Row, Version};
+use crdt::{Actor, Context, Dot, Hlc, Row, Version};
 use disagreement::Disagreement;
 use kept_ttl::KeptTtl;
 use lifetimes::KeyLifetimes;
@@ -98,6 +99,8 @@ pub(crate) type Checked<T> = Result<Result<T, Rejected>, SourceError>;
 /// Plans the changes of one command.
 pub(crate) struct Planner<'a> {
     vnode: &'a State,
+    /// The actor of the planned events.
+    actor: Actor,
     limits: &'a Limits,
     conditions: &'a Conditions,
     stage: &'a Stage<'a>,
@@ -204,6 +207,7 @@ impl<'a> Planner<'a> {
     ) -> Self {
         Self {
             vnode,
+            actor: vnode.actor,
             limits,
             conditions,
             stage,
@@ -228,7 +232,13 @@ impl<'a> Planner<'a> {
     }
 
     /// Plans all changes of a command, or rejects the command. `now_ms` is the wall-clock time.
-    pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Planned> {
+    pub(super) fn plan(
+        mut self,
+        actor: Actor,
+        now_ms: u64,
+        command: &'a Command,
+    ) -> Checked<Planned> {
+        self.actor = actor;
         self.now_ms = now_ms;
         if command
             .targets
@@ -386,10 +396,7 @@ impl<'a> Planner<'a> {
 
     fn increment(&mut self, target: &Target, path: &Path, amount: i64) -> Checked<()> {
         let lifetime = self.lifetimes.joined.map(|lifetime| lifetime.id);
-        let key = target
-            .prefix
-            .share(path, self.vnode.actor)
-            .in_lifetime(lifetime);
+        let key = target.prefix.share(path, self.actor).in_lifetime(lifetime);
         let planned = self.place_of(&key).map(|place| &self.plans[place].body);
         let before = match planned {
             Some(Body::Added(_, before)) => *before,

@@ -299,9 +299,10 @@ fn clearing_a_field_leaves_other_fields_and_the_map_above() {
     assert_eq!(changes(&owner.run(&clear).unwrap()).len(), 1);
     assert_eq!(owner.counter_at(&key(), &["more", "views"]), 0);
     assert_eq!(owner.counter_at(&key(), &["likes"]), 5);
-    // An empty field needs no event.
+    // An empty field needs no event, but the owners confirm the events that have emptied it.
     let again = command(3, vec![edit(&["more"], Action::Clear(None))]);
-    assert_eq!(owner.run(&again).unwrap().sending, Sending::Nothing);
+    let sending = owner.run(&again).unwrap().sending;
+    assert_eq!(sending, Sending::Again(owner.vnode.clock().dots().clone()));
 }
 
 #[test]

@@ -54,7 +54,11 @@ fn plans_keep_at_most_one_of_the_values_that_they_overwrite() {
     for command in [delete(2, &seen), overwrite(2, &seen)] {
         let stage = Stage::new(&owner.disk);
         let planner = Planner::new(&owner.vnode.state, &owner.limits, &owner.conditions, &stage);
-        let plans = planner.plan(0, &command).unwrap().unwrap().plans;
+        let plans = planner
+            .plan(owner.vnode.actor(), 0, &command)
+            .unwrap()
+            .unwrap()
+            .plans;
         assert_eq!(plans.len(), FIELDS.len());
         let versions = plans
             .iter()

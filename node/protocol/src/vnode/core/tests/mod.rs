@@ -362,6 +362,8 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         read_back: None,
         heard: None,
         can_hear: false,
+        has_majority: false,
+        proposed: None,
         lacks_space: false,
         is_restore: false,
         keeps_results: false,

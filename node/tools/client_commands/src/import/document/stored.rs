@@ -4,8 +4,8 @@
 //! second field of the same name, which no struct and no plain record can hold.
 //!
 //! To set a counter, the import adds the difference, on the condition that the document is
-//! unchanged. So such an import can be resumed after any time. During a failover, or in two
-//! regions, two imports can both pass that condition, and another import then corrects the counter.
+//! unchanged. So such an import can be resumed after any time. In two regions, two imports can
+//! both pass that condition, and another import then corrects the counter.
 
 use std::collections::BTreeSet;
 
