@@ -16,7 +16,9 @@ use tokio::task::JoinSet;
 use starling::{Client, Kind};
 use starling_tests::cluster::{Cluster, Options, POLL, until};
 use starling_tests::environment::number;
-use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients, make_bucket};
+use starling_tests::workload::{
+    BUCKETS, Bank, Session, Shared, check_history, clients, make_bucket,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_ring_changes_under_load_and_loses_no_acknowledged_write() -> anyhow::Result<()> {
@@ -34,6 +36,8 @@ async fn the_ring_changes_under_load_and_loses_no_acknowledged_write() -> anyhow
         .add(IN_STOCK)
         .await?;
     let shared = Arc::new(Shared::new(""));
+    make_bucket(&cluster, &client, Bank::BUCKET, Kind::Map).await?;
+    let bank = Bank::open(&cluster, "branch", &shared).await?;
     let mut sessions = JoinSet::new();
     for number in 0..SESSIONS {
         let clients = clients(&cluster).await?;
@@ -62,6 +66,7 @@ async fn the_ring_changes_under_load_and_loses_no_acknowledged_write() -> anyhow
     println!("{summary}\n{}", shared.failures());
     result.ensure_correct(seed)?;
     ensure!(summary.acknowledged > 500, "too few writes: {summary}");
+    ensure!(bank.audit().await? > 20, "too few transfers");
     sell_out(&client).await?;
     let plan = command(&cluster, "ring plan --json").await?;
     let owners = plan["nodes"].as_array().context("the nodes")?;

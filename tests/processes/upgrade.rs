@@ -24,7 +24,9 @@ use starling::field::Counter;
 use starling::{FailureCode, Kind};
 use starling_tests::cluster::{Cluster, Node, Options, starling, timeout_variable};
 use starling_tests::environment::number;
-use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients, make_bucket};
+use starling_tests::workload::{
+    BUCKETS, Bank, Session, Shared, check_history, clients, make_bucket,
+};
 
 #[tokio::test]
 async fn nodes_that_start_together_on_a_retired_format_raise_it_although_a_member_is_down()
@@ -58,8 +60,10 @@ async fn nodes_that_start_together_on_a_retired_format_raise_it_although_a_membe
         .run_line("get commands key -r 3")
         .await?
         .expect(0, &["x"])?;
-    let finished = cluster.run_line("upgrade finish").await?;
-    finished.expect(0, &["turned on already"])?;
+    for expected in ["is turned on", "turned on already"] {
+        let finished = cluster.run_line("upgrade finish").await?;
+        finished.expect(0, &[expected])?;
+    }
     cluster.finish()
 }
 
@@ -128,6 +132,7 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
     back_up(&cluster, [&old, &new, &old]).await?;
 
     let shared = Arc::new(Shared::new(""));
+    let bank = Bank::open(&cluster, "branch", &shared).await?;
     let mut sessions = JoinSet::new();
     for number in 0..SESSIONS {
         let clients = clients(&cluster).await?;
@@ -162,6 +167,7 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
     let result = check_history(&cluster, &client, &shared).await?;
     println!("{}\n{}", result.summary, shared.failures());
     result.ensure_correct(seed)?;
+    ensure!(bank.audit().await? > 20, "too few transfers");
     ensure!(
         shared.refused_retries() == 0,
         "a retry was refused permanently"
@@ -174,12 +180,12 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
     cluster.finish()
 }
 
-/// Finishes the upgrade, which has no new format to turn on, and enforces the rules. Then the old
-/// command works within them, and the way back stays open.
+/// Finishes the upgrade, and enforces the rules. Then the old command works within them, and the
+/// old node no longer starts.
 async fn finish_and_enforce(cluster: &mut Cluster, old: &Path) -> anyhow::Result<()> {
     for (line, expected) in [
-        ("upgrade status", "no upgrade is under way"),
-        ("upgrade finish", "turned on already"),
+        ("upgrade status", "until then you can go back"),
+        ("upgrade finish", "is turned on"),
         ("access grant shop read,write commands", "granted"),
         ("access enforce", "enforced"),
     ] {
@@ -201,13 +207,19 @@ async fn finish_and_enforce(cluster: &mut Cluster, old: &Path) -> anyhow::Result
     node.stop().await?;
     node.set_binary(Some(old.to_owned()))?;
     node.start()?;
+    ensure!(!node.wait_end().await?.success());
+    ensure!(node.log()?.contains(&format!("format {}", Gate::SUPPORTED)));
+    node.set_binary(None)?;
+    node.start()?;
     cluster.wait_ready().await
 }
 
 async fn make_buckets(cluster: &Cluster) -> anyhow::Result<starling::Client> {
     let client = cluster.client().await?;
     client.create_bucket("commands").await?;
-    make_bucket(cluster, &client, "accounts", Kind::Map).await?;
+    for bucket in ["accounts", Bank::BUCKET] {
+        make_bucket(cluster, &client, bucket, Kind::Map).await?;
+    }
     for (bucket, kind) in BUCKETS {
         make_bucket(cluster, &client, bucket, *kind).await?;
     }

@@ -1,6 +1,7 @@
 //! Structs that are stored as maps.
 
 mod application;
+mod availability;
 mod concurrent;
 mod defaults;
 mod doubts;

@@ -37,10 +37,11 @@ async fn run() -> anyhow::Result<()> {
     for number in 0..KEYS / 2 {
         let read = client.bucket(BUCKET).get(key(number)).await?;
         let delete = client.bucket(BUCKET).delete(key(number));
-        delete
-            .context(read.context())
-            .await
-            .context("a delete was refused")?;
+        let delete = match number % 2 {
+            0 => delete.context(read.context()),
+            _ => delete.context(read.context()).only_if_unchanged(),
+        };
+        delete.await.context("a delete was refused")?;
     }
     check(&client, &[]).await?;
 

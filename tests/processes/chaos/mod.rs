@@ -1,8 +1,8 @@
 //! Five real nodes, each with its own network namespace, disk and clock, are exposed to cuts,
 //! packet loss, SIGSTOP, `kill -9`, full disks and wrong clocks while clients write. In most rounds
 //! a node leaves or joins meanwhile. Then all faults are healed and the history is checked
-//! ([`starling_tests::history`]). That of strong keys must be linearizable, and the copies of
-//! watchers must equal their buckets.
+//! ([`starling_tests::history`]). That of strong keys must be linearizable, transfers
+//! between documents must keep their sum, and the copies of watchers must equal their buckets.
 //!
 //! A run consists of rounds. Each round draws its faults from a seed, heals them, waits until the
 //! replicas are equal, and checks its own history. `STARLING_CHAOS_SECONDS` makes the run longer.
@@ -46,7 +46,7 @@ use starling_tests::cluster::{Engine, PATIENCE, print_notice};
 use starling_tests::environment::number;
 use starling_tests::netns::{Sandbox, enter};
 use starling_tests::workload::{
-    BUCKETS, HistoryCheck, Session, Shared, check_history, clients, make_bucket,
+    BUCKETS, Bank, HistoryCheck, Session, Shared, check_history, clients, make_bucket,
 };
 use strong_keys::StrongCounts;
 use summary::RunSummary;
@@ -99,6 +99,7 @@ async fn run() -> anyhow::Result<()> {
         make_bucket(&nemesis.cluster, &client, bucket, *kind).await?;
     }
     make_bucket(&nemesis.cluster, &client, large_values::BUCKET, Kind::Value).await?;
+    make_bucket(&nemesis.cluster, &client, Bank::BUCKET, Kind::Map).await?;
     client.create_bucket(strong_keys::BUCKET).strong().await?;
     let mut watchers = Watchers::start(&nemesis.cluster).await?;
     let mut summary = RunSummary::default();
@@ -153,6 +154,7 @@ async fn round(
         let clients = clients(&nemesis.cluster).await?;
         work.spawn(Session::new(number, seed, clients, Arc::clone(&shared)).run());
     }
+    let bank = Bank::open(&nemesis.cluster, &format!("{seed:016x}"), &shared).await?;
     let strong = strong_keys::run(clients(&nemesis.cluster).await?, seed, Arc::clone(&shared));
     let strong = tokio::spawn(strong);
     if plan.fills_a_disk() {
@@ -177,6 +179,7 @@ async fn round(
     outcome.and(followed)?;
     let strong = strong.await??;
     ring_changes::wait(&nemesis.cluster).await?;
+    println!("  {} transfers kept their sum", bank.audit().await?);
     let result = check_history(&nemesis.cluster, client, &shared).await?;
     let equal = result.equal_after;
     let settled = result.settled_after;

@@ -7,6 +7,7 @@
 //!   Session n ..  --/                          \--> failures, by kind
 //! ```
 
+mod bank;
 mod history_check;
 mod registers;
 mod session;
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+pub use bank::Bank;
 pub use history_check::{HistoryCheck, check_history};
 pub use registers::Registers;
 pub use session::Session;
