@@ -107,9 +107,9 @@ impl<M> Write<M> {
         self
     }
 
-    /// Writes only if the context covers everything that the *coordinator* has of the key; without
-    /// a context, only if the coordinator has nothing. Otherwise nothing is written, and the error
-    /// is [`NotCurrent`](crate::ErrorKind::NotCurrent).
+    /// Writes only if the context covers everything that the key has; without a context, only if
+    /// the key has nothing. Otherwise nothing is written, and the error is
+    /// [`NotCurrent`](crate::ErrorKind::NotCurrent).
     ///
     /// Within a region and with majority quorums, a condition has one winner, whatever a node does.
     /// In two regions, with `w(1)` or with `sloppy`, two such writes can both succeed and leave

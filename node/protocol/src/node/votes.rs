@@ -1,5 +1,5 @@
-//! What strong keys and intents share: a view of a partition's owners, and the tracking of a request
-//! that is sent to every owner.
+//! What strong keys and intents share: a view of a partition's owners, and the tracking of a
+//! request that is sent to every owner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -220,8 +220,8 @@ impl<T> QuorumCall<T> {
         self.view.has_majority(has_answered)
     }
 
-    /// Like [`Self::has_quorum`], where only some answers are votes. The others count in the layouts
-    /// that reads have yet to move to, whose owners hear all votes before that.
+    /// Like [`Self::has_quorum`], where only some answers are votes. The others count in the
+    /// layouts that reads have yet to move to, whose owners hear all votes before that.
     pub(crate) fn has_quorum_of(&self, is_vote: impl Fn(&T) -> bool) -> bool {
         let has_voted = |node| self.answers().any(|(peer, it)| peer == node && is_vote(it));
         mutant!(NewOwnerAwaited => return self.view.has_majority(has_voted));

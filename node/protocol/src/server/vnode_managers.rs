@@ -57,7 +57,8 @@ impl<C: Client, P> Server<C, P> {
                 request,
                 until,
             } => {
-                let is_claim = matches!(&request, PeerRequest::Intent(_, it) if matches!(it.question, crate::base::messages::Question::Claim(_)));
+                let is_claim = matches!(&request, PeerRequest::Intent(_, call)
+                    if matches!(call.question, crate::base::messages::Question::Claim(_)));
                 if is_claim || matches!(request, PeerRequest::Turn(_)) {
                     self.knock(to);
                 }

@@ -29,7 +29,7 @@
 //! | `voter.rs` | the answers to claims and votes |
 //! | `recovery.rs` | new and emptied vnodes, and changes of the ring |
 //!
-//! `tests/simulator/models/step_cluster/one_winner.rs` shows what goes wrong without each rule.
+//! `tests/simulator/models/step_cluster/one_winner/` shows what goes wrong without each rule.
 
 mod partition;
 mod proposer;

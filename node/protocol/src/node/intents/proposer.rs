@@ -12,7 +12,7 @@ use crate::base::messages::{Change, Intent, IntentReply, Question, Term};
 use crate::base::storage::Stage;
 use crate::mutants::mutant;
 use crate::node::batch::{ClientWrite, Pending, WriteError};
-use crate::node::replication::{IntentPurpose, Replication};
+use crate::node::replication::{IntentPurpose, Replication, refusal_of};
 use crate::node::votes::{Halt, QuorumCall, flatten};
 use crate::vnode::core::{Outcome, Vnode};
 use common::time::Time;
@@ -261,7 +261,8 @@ impl Owner<'_, '_> {
     fn inherited_intent(&mut self) -> Result<Option<Intent>, Halt> {
         let open = self.vnode()?.open_intent().cloned();
         mutant!(InheritedIntentAppliedAtOnce => if let Some(Intent { changes, .. }) = &open {
-            flatten((self.replication).absorb_bundle(self.id, changes, Durability::Wal, self.batch))?;
+            let (id, durability) = (self.id, Durability::Wal);
+            flatten((self.replication).absorb_bundle(id, changes, durability, self.batch))?;
             return Ok(None);
         });
         Ok(open)
@@ -290,7 +291,7 @@ impl Owner<'_, '_> {
             self.pending.push(Pending::Write(write.ticket));
             let (stamp, command) = (hlc.stamp(now.wall_ms), &mut write.command);
             command.note_start(now.time);
-            if let Some(error) = vnode.refusal_of(command) {
+            if let Some(error) = refusal_of(vnode, command) {
                 returned.push((write, error));
                 continue;
             }

@@ -51,19 +51,17 @@ pub(crate) struct Replication<'a> {
     pub(crate) peers: &'a mut Peers,
 }
 
-impl Vnode {
-    /// Returns why this vnode plans no such write at all.
-    pub(crate) fn refusal_of(&self, command: &Command) -> Option<WriteError> {
-        let mut keys = command.targets.iter().map(|it| it.prefix.as_bytes());
-        if keys.any(|key| self.dropped().has_key(key)) {
-            return Some(WriteError::Refused(Refusal::Dropped));
-        }
-        // Without a clock query, a vnode that has lost data would alone decide the key's state.
-        let is_blind = !command.can_hear
-            && self.has_lost_data()
-            && (command.removes_blindly() || command.needs_recent_state());
-        is_blind.then_some(WriteError::Rejected(Rejected::OwnersDiffer))
+/// Returns why a vnode plans no such write at all.
+pub(crate) fn refusal_of(vnode: &Vnode, command: &Command) -> Option<WriteError> {
+    let mut keys = command.targets.iter().map(|it| it.prefix.as_bytes());
+    if keys.any(|key| vnode.dropped().has_key(key)) {
+        return Some(WriteError::Refused(Refusal::Dropped));
     }
+    // Without a clock query, a vnode that has lost data would alone decide the key's state.
+    let is_blind = !command.can_hear
+        && vnode.has_lost_data()
+        && (command.removes_blindly() || command.needs_recent_state());
+    is_blind.then_some(WriteError::Rejected(Rejected::OwnersDiffer))
 }
 
 impl Replication<'_> {
@@ -85,7 +83,7 @@ impl Replication<'_> {
         durability: Durability,
         batch: &mut Batch<'_>,
     ) -> Result<Result<Written, WriteError>, SourceError> {
-        if let Some(error) = self.vnodes.get(&id).and_then(|it| it.refusal_of(command)) {
+        if let Some(error) = self.vnodes.get(&id).and_then(|it| refusal_of(it, command)) {
             return Ok(Err(error));
         }
         if command.read_back.is_some() && batch.read_back_bytes >= READ_BACK_BYTES {

@@ -107,7 +107,7 @@ impl Presence {
     }
 
     /// Returns when an owner that is awaited from `since` on counts as absent. Clients of 0.7.0
-    /// leave an owner that hangs only after a second, so the time that it has been silent counts too.
+    /// leave an owner that hangs only after a second, so the time of its silence counts too.
     pub(super) fn end_of_patience(&self, owner: NodeId, since: Time) -> Time {
         let silent = self.owners.get(&owner).filter(|contact| contact.is_silent);
         let heard = silent.and_then(|contact| contact.heard);

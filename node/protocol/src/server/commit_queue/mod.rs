@@ -191,10 +191,15 @@ impl CommitQueue {
         match input {
             // The events that a write waits for are probably among the copies.
             Input::Hold { .. } if !self.lanes[Lane::Copies as usize].is_empty() => Lane::Copies,
-            // Strong keys keep their order. A late comparison would make this node look sick.
+            // Strong keys and votes keep their order.
             Input::Strong { .. }
             | Input::Request {
-                request: PeerRequest::Strong(..) | PeerRequest::Intent(..) | PeerRequest::Compare(_),
+                request: PeerRequest::Strong(..) | PeerRequest::Intent(..),
+                ..
+            }
+            // A late comparison would make this node look sick.
+            | Input::Request {
+                request: PeerRequest::Compare(_),
                 ..
             } => Lane::Cheap,
             _ if cost.work() <= self.max_cheap_work && !self.follows_expensive_write(input) => {

@@ -12,8 +12,8 @@
 //! - for a row in a cleared range, the row of the clear.
 //!
 //! If the receiver lacks more events than a search of the log may read, each row names them in its
-//! context instead. Counters and strong keys also bring their own events from beyond the search, and
-//! a wanted event brings those that it has overwritten.
+//! context instead. Counters and strong keys also bring their own events from beyond the search,
+//! and a wanted event brings those that it has overwritten.
 //!
 //! The record goes along in a full sync too, although all records follow the rows there. While a
 //! page is under way, the receiver may get a retry of the operation, and its removal.
@@ -273,8 +273,8 @@ impl<'a> BundleBuilder<'a> {
         Ok(events)
     }
 
-    /// Adds the events of the versions that `events` have overwritten, if the search has not reached
-    /// them. Without those, the receiver could not tell that a late attempt is safe to remove.
+    /// Adds the events of the versions that `events` have overwritten, if the search has not
+    /// reached them. Without those, the receiver cannot tell that a late attempt is safe to remove.
     fn add_overwritten(&mut self, events: &mut Vec<Event>) -> Result<(), SourceError> {
         mutant!(OverwrittenAttemptNotSent => return Ok(()));
         if self.beyond.is_empty() {
