@@ -202,11 +202,13 @@ async fn slow_answers_cause_no_hedge_on_any_link() {
         for node in &scene.fake.nodes {
             node.respond(|request| answer_after(Duration::from_millis(300), request));
         }
-        let before = scene.requests();
         let pages = join_all((0..90).map(|call| scene.read_page(call % 3)));
         let writes = try_join_all((0..90).map(|call| scene.write(call % 3).into_future()));
         tokio::join!(pages, writes).1.unwrap();
-        assert_eq!(scene.requests(), before + 180);
+        // The scene's own first writes met a link of unknown length, and may have been hedged.
+        let is_of_scene = |it: &Request| matches!(it, Request::Write(write) if write.return_value);
+        let requests = scene.fake.nodes.iter().flat_map(|node| node.requests());
+        assert_eq!(requests.filter(|it| !is_of_scene(it)).count(), 180);
         let pings = Vec::from_iter(scene.fake.nodes.iter().map(|node| node.pings()));
         assert!(pings.iter().all(|&pings| pings < 15), "{pings:?}");
     }
