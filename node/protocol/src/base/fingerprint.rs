@@ -34,7 +34,7 @@ pub(crate) fn with_versions(sum: u64, row: &Row) -> u64 {
     hashes.fold(sum, u64::wrapping_add)
 }
 
-/// Returns what a version adds to a fingerprint.
+/// Returns the hash by which the version with this dot enters a fingerprint.
 pub(crate) fn hash_of_dot(Dot { actor, counter }: Dot) -> u64 {
     let numbers = [actor.node, actor.nonce, counter].map(u64::to_be_bytes);
     xxh3_64(numbers.as_flattened())

@@ -30,7 +30,7 @@ pub struct Intent {
     pub changes: Bundle,
 }
 
-/// What a vnode has told proposers. No pull or full sync carries a pledge.
+/// A vnode's greatest promise and last vote. No pull or full sync carries a pledge.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pledge {
     /// The vnode votes in no earlier term.
@@ -49,7 +49,7 @@ pub struct IntentCall {
     pub question: Question,
 }
 
-/// What an [`IntentCall`] asks for.
+/// The request in an [`IntentCall`]: a survey, a claim or a vote.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Question {
     /// The receiver's [`Report`].

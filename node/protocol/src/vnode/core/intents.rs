@@ -34,7 +34,7 @@ pub(crate) struct Planning<'a> {
     bytes: usize,
 }
 
-/// What a command does if its intent is chosen.
+/// The planned result of a command, which takes effect once its intent is chosen.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Write(Written),

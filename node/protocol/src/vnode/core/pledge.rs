@@ -105,7 +105,7 @@ impl State {
 }
 
 impl Vnode {
-    /// What this vnode has told proposers.
+    /// Returns this vnode's greatest promise and last vote.
     pub fn pledge(&self) -> &Pledge {
         &self.state.voter.pledge
     }

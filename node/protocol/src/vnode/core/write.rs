@@ -170,7 +170,7 @@ impl Vnode {
     }
 }
 
-/// Returns what the rows show for the counter of an increment, at the time of that increment.
+/// Returns the value of an increment's counter in these rows, at the time of that increment.
 fn counted(rows: &[KeyedRow], increment: &Event) -> Option<i128> {
     let (lifetimes, head) = (Lifetimes::of(rows), increment.row.head());
     let mut shares = rows.iter().filter(|it| it.key.head() == head).cloned();
@@ -454,7 +454,7 @@ impl Writer<'_> {
 }
 
 impl State {
-    /// Returns what the owners must confirm for a write that changes nothing. Such a write relies
+    /// Returns the events that owners must confirm for a write without changes. That write relies
     /// on earlier events, such as the first of two deletes, which a power failure could still undo.
     pub(super) fn sending_of_no_change(&self, command: &Command) -> Sending {
         mutant!(UnchangedAcknowledgedAtOnce => return Sending::Nothing);
@@ -480,7 +480,7 @@ struct Earlier {
     is_recorded: bool,
 }
 
-/// What a write does at a vnode.
+/// A vnode's decision on a write: to answer it as a repeat, or to apply these plans.
 pub(super) enum Decision {
     /// The write was applied before.
     Repeat(Written),
