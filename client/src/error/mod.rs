@@ -302,7 +302,10 @@ impl fmt::Display for Error {
         {
             f.write_str("in one attempt, ")?;
         }
-        f.write_str(message)?;
+        match without_assurance(message).filter(|_| *outcome != Outcome::NotApplied) {
+            Some((cause, advice)) => write!(f, "{cause}: {advice}")?,
+            None => f.write_str(message)?,
+        }
         match (outcome, operation) {
             (Outcome::NotApplied, _) => {}
             (Outcome::MaybeApplied, None) => write!(f, " [it may have been applied]")?,
@@ -340,6 +343,13 @@ impl fmt::Display for Error {
             }
         }
     }
+}
+
+/// Returns the cause and the advice of a message that says "nothing was done" between them. That
+/// holds for one attempt, and would mislead the reader if another one may have been applied.
+fn without_assurance(message: &str) -> Option<(&str, &str)> {
+    let (cause, rest) = message.split_once("; nothing was ")?;
+    Some((cause, rest.split_once(": ")?.1))
 }
 
 /// Returns each different failure at each node with its number, in the order of the first ones.

@@ -304,7 +304,8 @@ async fn an_error_does_not_say_that_nothing_was_done_after_an_attempt_that_was_a
         .await
         .unwrap_err()
         .to_string();
-    assert!(error.starts_with("in one attempt, "), "{error}");
+    let expected = "in one attempt, too few owners: wait [it may have been applied";
+    assert!(error.starts_with(expected), "{error}");
 }
 
 #[tokio::test]

@@ -104,9 +104,7 @@ async fn without_a_majority_the_error_says_whether_a_write_may_take_effect() -> 
     );
     ensure!(jobs.get("7").timeout(Duration::from_secs(1)).await.is_err());
     let text = error.to_string();
-    let is_contradictory = text.contains("nothing was")
-        && text.contains("may have been")
-        && !text.starts_with("in one attempt");
+    let is_contradictory = text.contains("nothing was") && text.contains("may have been");
     ensure!(!is_contradictory, "{text}");
     cluster.node(1).start()?;
     let written = until("a majority", async || put().await.ok()).await?;
