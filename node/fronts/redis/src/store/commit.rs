@@ -165,7 +165,9 @@ impl Batch<'_> {
                     let other = refusal.and_then(|why| commit.handle_refusal(step, why));
                     other.ok_or_else(|| match commit.has_deleted() {
                         true => Failure::Abandoned(Reply::Error(format!(
-                            "{MAY_BE_APPLIED} the key has lost entries: {error}"
+                            "{MAY_BE_APPLIED} the key has lost entries, and the next write failed \
+                             ({:?}): read the key, and see `starling status`",
+                            error.kind()
                         ))),
                         false => Failure::Cluster(error),
                     })?

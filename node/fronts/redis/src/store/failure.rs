@@ -51,9 +51,10 @@ pub(super) fn refusal_of(error: &Error) -> Option<Refusal> {
 pub(super) fn reply_of(error: &Error) -> Reply {
     match error.kind() {
         // Some clients repeat a command after TRYAGAIN.
-        _ if error.outcome() != Outcome::NotApplied => {
-            Reply::Error(format!("{MAY_BE_APPLIED} {error}"))
-        }
+        kind if error.outcome() != Outcome::NotApplied => Reply::Error(format!(
+            "{MAY_BE_APPLIED} the cluster has not confirmed it ({kind:?}): read the key before you \
+             send the command again, and see `starling status`"
+        )),
         _ if error.code() == Some(&FailureCode::BUCKET_FULL) => Reply::Refusal(FULL.to_owned()),
         ErrorKind::DiskFull => Reply::Refusal(format!("OOM {error}")),
         ErrorKind::Denied => Reply::Refusal(format!("NOPERM {error}")),
