@@ -24,7 +24,7 @@ async fn a_printed_operation_counts_once_or_is_refused_as_too_late() -> anyhow::
         cluster.node(2).signal(Signal::Continue)?;
         failed.expect(3, &[])?;
         // Without an id, the write was refused before anything was applied.
-        if let Some((_, rest)) = failed.err.split_once("as operation ") {
+        if let Some((_, rest)) = failed.err.split_once("with --operation ") {
             let id = String::from_iter(rest.chars().take_while(char::is_ascii_hexdigit));
             printed = Some((number, id));
             break;

@@ -30,7 +30,7 @@ Exit codes:
       found a difference.
   2   The cluster is degraded, or the replicas of a key differ.
   3   Too few nodes could be reached, or they did not finish in time.
-  4   The key has siblings, the condition on a strong key fails, or another client holds the lease.
+  4   The key has siblings, --if-absent or --if-version fails, or another client holds the lease.
   64  The command line is wrong. Nothing was done.
 
 After codes 1 and 3, a write may still have been applied. The message then says so, and names the
@@ -55,7 +55,7 @@ pub(crate) struct RewordedError {
     pub(crate) exit: Exit,
 }
 
-/// The context of a write to a strong key that was refused for its version.
+/// The context of a write that `--if-absent` or `--if-version` has refused.
 #[derive(Debug, thiserror::Error)]
 #[error("the condition does not hold")]
 pub(crate) struct ConditionFailed;

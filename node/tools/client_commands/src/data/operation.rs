@@ -10,7 +10,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::exit::{Exit, RewordedError};
+use crate::exit::{ConditionFailed, Exit, RewordedError};
 use starling::{Error, ErrorKind, OperationId};
 use views::clock::wall;
 use views::text::milliseconds;
@@ -67,13 +67,23 @@ impl FirstTry {
                 format!("{}. {AS_NEW_WRITE}", refusal.message)
             }
             (Some(id), _) => {
-                let with_time = format!("{id}{:0TIME_DIGITS$x}", milliseconds(self.0));
-                error.to_string().replace(&id.to_string(), &with_time)
+                let time = milliseconds(self.0);
+                let option = format!("with --operation {id}{time:0TIME_DIGITS$x}");
+                let text = error.to_string();
+                text.replace(&format!("as operation {id}"), &option)
             }
             (None, _) => return error.into(),
         };
         let exit = Exit::of_error(&error);
         RewordedError { message, exit }.into()
+    }
+
+    /// Works like [`explain`](Self::explain), and gives a failed condition its own exit code.
+    pub(super) fn explain_condition(self, error: Error) -> anyhow::Error {
+        match error.kind() {
+            ErrorKind::NotCurrent => self.explain(error).context(ConditionFailed),
+            _ => self.explain(error),
+        }
     }
 }
 

@@ -62,7 +62,7 @@ pub struct WriteOptions {
     /// that this context covers.
     #[arg(long, value_name = "TOKEN")]
     context: Option<String>,
-    /// Write only if the context covers everything that the coordinator has. Without --context,
+    /// Write only if nobody has written the key since the read of --context. Without --context,
     /// write only if the key does not exist.
     #[arg(long)]
     if_current: bool,

@@ -8,8 +8,8 @@ use super::options::{ReadOptions, WriteOptions};
 use super::read::exit_of;
 use super::render::{note_ttl, print_state, state_json};
 use super::target::TargetArgs;
-use crate::exit::{ConditionFailed, Exit, UsageError};
-use starling::{BucketProperties, ErrorKind, FieldState, StrongCall, StrongWritten};
+use crate::exit::{Exit, UsageError};
+use starling::{BucketProperties, FieldState, StrongCall, StrongWritten};
 use views::text::milliseconds;
 
 /// Returns whether a command names a strong bucket.
@@ -78,11 +78,8 @@ pub(super) async fn write(
         write = write.idempotency_key(name);
     }
     let first_try = FirstTry::of(options.operation);
-    let written = timed(env, write).await.map_err(|error| match error.kind() {
-        ErrorKind::NotCurrent => first_try.explain(error).context(ConditionFailed),
-        _ => first_try.explain(error),
-    });
-    let written = written?;
+    let written = timed(env, write).await;
+    let written = written.map_err(|error| first_try.explain_condition(error))?;
     let output = env.output;
     let version = Some(written.version()).filter(|&version| version != 0);
     if output.is_json() {

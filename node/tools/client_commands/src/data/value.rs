@@ -46,8 +46,8 @@ pub enum ValueCommand {
         /// For a strong key: write only if its value has this version.
         #[arg(long, value_name = "VERSION", conflicts_with = "if_absent")]
         if_version: Option<u64>,
-        /// For a strong key: write only if it has no value.
-        #[arg(long)]
+        /// Write only if the key has no value.
+        #[arg(long, conflicts_with = "context")]
         if_absent: bool,
         #[command(flatten)]
         options: WriteOptions,
@@ -107,7 +107,7 @@ impl ValueCommand {
                 if_version,
                 if_absent,
                 options,
-            } if if_version.is_some() || if_absent || strong::is_meant(env, &target).await => {
+            } if if_version.is_some() || strong::is_meant(env, &target).await => {
                 let bucket = env.client.strong(&target.key.bucket);
                 let key = target.key.key();
                 let value = read_value(&value)?;
@@ -132,6 +132,16 @@ impl ValueCommand {
             Self::Get {
                 target, options, ..
             } => read::run_any(env, &target, &options).await,
+            Self::Put {
+                target,
+                value,
+                if_absent: true,
+                options,
+                ..
+            } => {
+                let put = target.handle(env).put(read_value(&value)?);
+                write::create(env, &target, &options, put).await
+            }
             Self::Put {
                 target,
                 value,

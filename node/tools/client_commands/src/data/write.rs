@@ -25,6 +25,20 @@ pub(super) async fn run<M>(
     Ok(Exit::Done)
 }
 
+/// Works like [`run`], but writes only if the key is empty.
+pub(super) async fn create<M>(
+    env: &CommandEnv,
+    target: &TargetArgs,
+    options: &WriteOptions,
+    write: Write<M>,
+) -> anyhow::Result<Exit> {
+    let first_try = FirstTry::of(options.operation);
+    let written = options.apply(env, write.only_if_unchanged())?.await;
+    let written = written.map_err(|error| first_try.explain_condition(error))?;
+    print(env, target, options, &written)?;
+    Ok(Exit::Done)
+}
+
 fn print(
     env: &CommandEnv,
     target: &TargetArgs,
