@@ -82,9 +82,9 @@
 //!
 //! [`Bucket::update`] and [`Typed::update`] read, change and write a value with its context, and
 //! start again if another write came first. [`only_if_current`](Write::only_if_current) writes
-//! nothing if the coordinator has something that the context does not cover, and
-//! [`only_if_unchanged`](Write::only_if_unchanged) also notices removals. Neither is
-//! compare-and-swap, which is impossible for keys that stay writable during network partitions.
+//! nothing if the key has a version that the context does not cover, and
+//! [`only_if_unchanged`](Write::only_if_unchanged) also notices removals. With majority quorums,
+//! such a condition has one winner in its region.
 //!
 //! # Strong keys and leases
 //!

@@ -48,9 +48,8 @@ pub enum ErrorKind {
     /// There are siblings, but a single value was requested. All of them are kept. Merge them, and
     /// write the result with the context of that read.
     Conflict,
-    /// The context of a conditional write does not cover everything that the coordinator has, or a
-    /// strong key is not as the condition says. Nothing was written. Read the key, and decide
-    /// again.
+    /// The key is not as the condition of the write says: another write came first. Nothing was
+    /// written. Read the key, and decide again.
     NotCurrent,
     /// A bounded counter is too low, or too much of it is out of reach: see `is_sold_out`. Nothing
     /// was spent. Add to the counter, or wait as long as `retry_after` says.

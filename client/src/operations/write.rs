@@ -152,8 +152,8 @@ impl<M> Write<M> {
         self
     }
 
-    /// Writes a map only if it meets these requirements at the coordinator. They need no read
-    /// before, and otherwise work like [`only_if_unchanged`](Self::only_if_unchanged).
+    /// Writes a map only if it meets these requirements. They need no read before, and otherwise
+    /// work like [`only_if_unchanged`](Self::only_if_unchanged).
     pub fn only_if_all(mut self, requirements: Vec<Requirement>) -> Self {
         self.draft.requirements = requirements;
         self

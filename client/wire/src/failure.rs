@@ -140,7 +140,7 @@ pub enum FailureKind {
     BadRequest,
     /// The operation id was used for another operation, or is too old to be recognised.
     BadOperation,
-    /// The context of a conditional write does not cover everything that the coordinator has.
+    /// The key is not as the condition of the write says.
     NotCurrent,
     /// The node cannot spend this much from a bounded counter now. If the failure has a retry
     /// delay, enough is left but out of this node's reach. Otherwise the counter is too low.

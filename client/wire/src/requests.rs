@@ -397,7 +397,7 @@ pub struct WriteItem {
     pub edits: Vec<Edit>,
     /// The context token that the changes are based on. Empty for none.
     pub context: ByteBuf,
-    /// Whether to write only if the context covers everything that the coordinator has of the key.
+    /// Whether to write only if the context covers every version of the key.
     pub only_if_current: bool,
     /// With `only_if_current`: the condition is instead that the key still has this
     /// [fingerprint](super::fingerprint_in).

@@ -59,8 +59,7 @@ impl Absence {
     }
 }
 
-/// Longer than the default grace of clients, and than the interval between comparisons, which is
-/// at most 1.25 s.
+/// Longer than the interval between comparisons, which is at most 1.25 s.
 const SHORTEST_ABSENCE: Duration = Duration::from_millis(1_500);
 /// A node that still has a backlog after this time lags by the verdict of its peers.
 const RETURN_LASTS: Duration = Duration::from_secs(10);

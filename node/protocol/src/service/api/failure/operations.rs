@@ -240,8 +240,8 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
         Rejected::NotWhole { waits_for } => not_fully_synced(waits_for),
         Rejected::NotCurrent => refused(
             FailureKind::NotCurrent,
-            "the key has changes that the context does not cover, or something that was read is \
-             gone; nothing was written: read it, and decide again",
+            "the key is not as the condition of the write requires; nothing was written: read \
+             the key, and decide again",
         ),
         Rejected::KeyMissing => with_code(
             FailureCode::KEY_MISSING,
