@@ -1,7 +1,8 @@
 //! Conditional writes need votes, but must not wait where plain writes do not.
 
+use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
@@ -9,7 +10,7 @@ use futures_util::future::try_join_all;
 use super::cluster_with_orders;
 use super::races::Order;
 use starling::{Client, Kind};
-use starling_tests::cluster::{Cluster, Options, Signal, until};
+use starling_tests::cluster::{Cluster, Options, PATIENCE, STALLING_DISK, Signal, until};
 
 /// Updates documents of many partitions, each of which must then be at this revision.
 async fn revise(client: &Client, bucket: &str, revision: u32) -> anyhow::Result<()> {
@@ -62,6 +63,44 @@ async fn conditions_go_on_while_one_owner_hangs_is_down_or_has_a_new_disk() -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn conditions_go_on_while_one_disk_stalls_and_its_node_falls_sick() -> anyhow::Result<()> {
+    let (mut cluster, client) = cluster_with_orders().await?;
+    cluster.preload(STALLING_DISK).await?;
+    let mut revisions = 1..;
+    let mut revise = async || revise(&client, "orders", revisions.next().unwrap_or(0)).await;
+    revise().await?;
+    let flag = cluster.directory().join("n1.syncs-stall");
+    fs::write(&flag, "")?;
+    let began = Instant::now();
+    while !cluster.run_line("status").await?.out.contains("lagging") {
+        ensure!(began.elapsed() < PATIENCE, "n1 does not fall sick");
+        revise().await?;
+    }
+    revise().await?;
+    fs::remove_file(flag)?;
+    revise().await?;
+    let flag = cluster.directory().join("n2.writes-stall");
+    fs::write(&flag, "")?;
+    revise().await?;
+    fs::remove_file(flag)?;
+    revise().await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn conditions_go_on_while_one_owner_is_full() -> anyhow::Result<()> {
+    let (mut cluster, client) = cluster_with_orders().await?;
+    revise(&client, "orders", 1).await?;
+    cluster.node(0).stop().await?;
+    cluster.node(0).configure("reserve = '1000TiB'")?;
+    cluster.node(0).start()?;
+    cluster.node(0).wait_alive().await?;
+    revise(&cluster.client().await?, "orders", 2).await?;
+    revise(&client, "orders", 3).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_two_lost_disks_the_error_and_status_name_the_command() -> anyhow::Result<()> {
     let (mut cluster, client) = cluster_with_orders().await?;
     revise(&client, "orders", 1).await?;
@@ -96,7 +135,8 @@ async fn after_two_lost_disks_the_error_and_status_name_the_command() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn conditions_go_on_while_one_node_grows_to_three_and_to_six() -> anyhow::Result<()> {
+async fn conditions_go_on_while_one_node_grows_to_three_to_six_and_by_a_region()
+-> anyhow::Result<()> {
     let options = Options {
         nodes: 1,
         ..Options::default()
@@ -112,7 +152,7 @@ async fn conditions_go_on_while_one_node_grows_to_three_and_to_six() -> anyhow::
         anyhow::Ok(())
     };
     let grow = async {
-        for names in ["n2 n3", "n4 n5 n6"] {
+        for names in ["n2 n3", "n4 n5 n6", "west.1 west.2 west.3"] {
             for name in names.split(' ') {
                 cluster.add(name).await?;
             }
@@ -125,5 +165,8 @@ async fn conditions_go_on_while_one_node_grows_to_three_and_to_six() -> anyhow::
         Ok(())
     };
     tokio::try_join!(keep_revising, grow)?;
+    let west = cluster.client_builder_in(Some("west")).connect().await?;
+    west.create_bucket("local").kind(Kind::Map).await?;
+    revise(&west, "local", 1).await?;
     cluster.finish()
 }

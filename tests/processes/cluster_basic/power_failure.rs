@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::ensure;
 
@@ -13,9 +12,7 @@ use starling_tests::cluster::{Cluster, Options};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_bucket_keeps_all_acknowledged_writes_through_a_power_failure() -> anyhow::Result<()>
 {
-    let mut cluster = Cluster::start(Options::default()).await?;
-    let sizes = cluster.directory().join("synced");
-    note_syncs(&mut cluster, &sizes).await?;
+    let mut cluster = start_noting_syncs().await?;
     let client = cluster.client().await?;
     client.create_bucket("orders").await?;
     let stock = client.create_bucket("stock").kind(Kind::BoundedCounter);
@@ -30,14 +27,7 @@ async fn a_new_bucket_keeps_all_acknowledged_writes_through_a_power_failure() ->
         books.spend(1).await?;
     }
 
-    for at in 0..cluster.nodes().len() {
-        cluster.node(at).kill()?;
-    }
-    for at in 0..cluster.nodes().len() {
-        lose_unsynced(cluster.node(at).data_directory(), &sizes)?;
-        cluster.node(at).start()?;
-    }
-    cluster.wait_ready().await?;
+    cut_power(&mut cluster).await?;
 
     let client = cluster.client().await?;
     let orders = client.bucket("orders");
@@ -86,24 +76,44 @@ async fn a_bucket_keeps_the_durability_that_its_creator_chose() -> anyhow::Resul
     cluster.finish()
 }
 
-/// Restarts all nodes with a library that notes in `sizes` how much of each file they have synced.
-async fn note_syncs(cluster: &mut Cluster, sizes: &Path) -> anyhow::Result<()> {
-    fs::create_dir(sizes)?;
-    let source = sizes.join("syncs.c");
-    let library = sizes.join("syncs.so");
-    fs::write(&source, LIBRARY)?;
-    let mut compile = Command::new("cc");
-    compile.args(["-shared", "-fPIC", "-o"]).arg(&library);
-    compile.arg(format!("-DSIZES=\"{}\"", sizes.display()));
-    ensure!(compile.arg(source).status()?.success());
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_delete_that_finds_nothing_makes_the_earlier_one_durable() -> anyhow::Result<()> {
+    let mut cluster = start_noting_syncs().await?;
+    let client = cluster.client().await?;
+    client.create_bucket("orders").await?;
+    let orders = client.bucket("orders");
+    let unsynced = |key| orders.delete(key).durability(Durability::Wal).w(3);
+    for is_range in [false, true] {
+        orders.put("ada", "paid").w(3).await?;
+        unsynced("ada").await?;
+        match is_range {
+            true => ensure!(orders.delete_within("ada").await?.deleted == 0),
+            false => _ = orders.delete("ada").await?,
+        }
+        cut_power(&mut cluster).await?;
+        let read = orders.get("ada").r(3).await?;
+        ensure!(read.siblings().is_empty(), "range: {is_range}");
+    }
+    cluster.finish()
+}
+
+/// Starts nodes with a library that notes how much of each file they have synced.
+async fn start_noting_syncs() -> anyhow::Result<Cluster> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    fs::create_dir(cluster.directory().join("synced"))?;
+    cluster.preload(LIBRARY).await?;
+    Ok(cluster)
+}
+
+/// Kills all nodes, and starts them again without what they had not synced.
+async fn cut_power(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let sizes = cluster.directory().join("synced");
     for at in 0..cluster.nodes().len() {
-        let node = cluster.node(at);
-        node.stop().await?;
-        node.set_launcher([
-            "env".to_owned(),
-            format!("LD_PRELOAD={}", library.display()),
-        ]);
-        node.start()?;
+        cluster.node(at).kill()?;
+    }
+    for at in 0..cluster.nodes().len() {
+        lose_unsynced(cluster.node(at).data_directory(), &sizes)?;
+        cluster.node(at).start()?;
     }
     cluster.wait_ready().await
 }
@@ -137,7 +147,7 @@ int fsync(int file) {
     struct stat before;
     char name[4096];
     if (fstat(file, &before) || syscall(SYS_fsync, file)) return -1;
-    snprintf(name, sizeof name, SIZES "/%lu", (unsigned long) before.st_ino);
+    snprintf(name, sizeof name, DIRECTORY "/synced/%lu", (unsigned long) before.st_ino);
     int note = open(name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     return ftruncate(note, before.st_size) | close(note);
 }

@@ -20,6 +20,7 @@ mod config;
 mod launch;
 mod node;
 mod ports;
+mod preload;
 mod replicas;
 mod signal;
 
@@ -40,6 +41,7 @@ pub use config::{ConfigFile, Engine};
 pub use launch::LaunchOptions;
 pub use node::Node;
 pub use ports::Port;
+pub use preload::STALLING_DISK;
 pub use replicas::{read_local, read_while_catching_up};
 pub use runtime::http::fetch;
 pub use signal::Signal;
