@@ -293,8 +293,9 @@ drill-build:
 costs: drill-build ## Ranks the CPU time of each feature, through each interface, against its floor.
 	$(call step,costs,$(dir $(RELEASED))starling-drill $(BINARY) costs $(dir $(SUMMARY))costs.md)
 
-deaths: drill-build ## Measures what the death of one node costs each kind of request.
-	$(call step,deaths,$(dir $(RELEASED))starling-drill $(BINARY) deaths $(dir $(SUMMARY))deaths.svg)
+deaths: drill-build test-programs ## Measures what the death of one node costs each kind of request.
+	$(call step,deaths,tests/drill/namespaces.sh \
+		$(dir $(RELEASED))starling-drill $(BINARY) deaths $(dir $(SUMMARY))deaths.svg)
 
 drill: drill-build ## Takes a cluster with KEYS=n keys through a lost node, ring changes and a restore.
 	$(call step,drill,$(dir $(RELEASED))starling-drill $(BINARY) $(KEYS) $(dir $(SUMMARY))drill.svg)

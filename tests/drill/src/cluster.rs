@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use tempfile::NamedTempFile;
 use tokio::process::{Child, Command};
 
 use crate::recorder::Recorder;
@@ -24,11 +25,21 @@ pub struct Cluster {
     /// Gateways and Redis fronts.
     fronts: Vec<Child>,
     recorder: Arc<Recorder>,
+    machines: Machines,
 }
 
 pub struct Shape {
     pub nodes: u8,
     pub partition_bits: u8,
+    pub machines: Machines,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Machines {
+    /// All nodes listen on loopback.
+    Shared,
+    /// Each node has one of the namespaces of `namespaces.sh`, and a disk that can stall.
+    Separate,
 }
 
 impl Cluster {
@@ -46,7 +57,11 @@ impl Cluster {
             running: BTreeMap::new(),
             fronts: Vec::new(),
             recorder,
+            machines: shape.machines,
         };
+        if shape.machines == Machines::Separate {
+            compile_stalling_disk(directory).await?;
+        }
         cluster.run("cert ca -d certs").await?;
         cluster.run("cert client -d certs drill --admin").await?;
         let mut init = format!("init -c n1.toml --partition-bits {}", shape.partition_bits);
@@ -64,7 +79,11 @@ impl Cluster {
     /// Starts a node with an empty disk, and returns its address.
     pub async fn add(&mut self, node: u8) -> anyhow::Result<SocketAddr> {
         self.run(&format!("cert node -d certs n{node}")).await?;
-        let (address, seeds) = (self.free_address()?, self.seeds());
+        let address = match self.machines {
+            Machines::Shared => self.free_address()?,
+            Machines::Separate => SocketAddr::from(([10, 77, 0, node], 7401)),
+        };
+        let seeds = self.seeds();
         let config = format!(
             "[node]\nname = 'n{node}'\nzone = 'n{node}'\ndata_dir = 'n{node}'\nseeds = {seeds:?}\n\
              [listen]\nquic = '{address}'\nhttp = '{address}'\n\
@@ -103,7 +122,11 @@ impl Cluster {
             .create(true)
             .append(true)
             .open(data.with_extension("log"))?;
-        let mut command = self.command(&format!("server -c n{node}.toml"));
+        let line = format!("server -c n{node}.toml");
+        let mut command = match self.machines {
+            Machines::Shared => self.command(&line),
+            Machines::Separate => self.command_on_machine(node, &line),
+        };
         command.envs(reserve.map(|reserve| ("STARLING_STORAGE_RESERVE", reserve)));
         let child = command.stdout(log.try_clone()?).stderr(log).spawn()?;
         self.recorder
@@ -155,6 +178,20 @@ impl Cluster {
         );
         Command::new("sh").args(["-c", &kill]).status().await?;
         Ok(())
+    }
+
+    /// Lets the writes and syncs of a node on a separate machine wait, until the files that this
+    /// returns are dropped.
+    pub fn stall_disk(&self, node: u8) -> anyhow::Result<Vec<NamedTempFile>> {
+        let flag = |calls| {
+            let mut file = tempfile::Builder::new();
+            let name = format!("n{node}.{calls}-stall");
+            Ok(file
+                .prefix(&name)
+                .rand_bytes(0)
+                .tempfile_in(&self.directory)?)
+        };
+        ["syncs", "writes"].into_iter().map(flag).collect()
     }
 
     /// Applies a change of the ring, and waits until all data has moved.
@@ -209,6 +246,18 @@ impl Cluster {
         command
     }
 
+    fn command_on_machine(&self, node: u8, line: &str) -> Command {
+        let launcher = format!("netns exec n{node} env NODE=n{node} LD_PRELOAD=./disk.so");
+        let mut command = Command::new("ip");
+        command
+            .args(launcher.split(' '))
+            .arg(&self.binary)
+            .args(line.split(' '))
+            .current_dir(&self.directory)
+            .kill_on_drop(true);
+        command
+    }
+
     fn url(&self) -> String {
         let (seeds, certs) = (self.seeds().join(","), self.directory.join("certs"));
         let certs = certs.display();
@@ -237,6 +286,23 @@ impl Cluster {
             .find(is_free)
             .context("no port is free")
     }
+}
+
+async fn compile_stalling_disk(directory: &Path) -> anyhow::Result<()> {
+    let source = include_str!("../../src/cluster/stalling_disk.c");
+    fs::write(directory.join("disk.c"), source)?;
+    let mut compile = Command::new("cc");
+    compile.args([
+        "-shared",
+        "-fPIC",
+        "-DDIRECTORY=\".\"",
+        "-o",
+        "disk.so",
+        "disk.c",
+    ]);
+    let status = compile.current_dir(directory).status().await?;
+    ensure!(status.success(), "cc has failed");
+    Ok(())
 }
 
 /// The attempts of a command that should succeed within seconds.

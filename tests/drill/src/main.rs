@@ -18,7 +18,7 @@ use std::{env, fs};
 
 use anyhow::{Context, bail, ensure};
 
-use cluster::{Cluster, Shape};
+use cluster::{Cluster, Machines, Shape};
 use data::{BUCKETS, Data};
 use recorder::Recorder;
 
@@ -76,6 +76,7 @@ async fn run(
     let shape = Shape {
         nodes: 3,
         partition_bits: 2,
+        machines: Machines::Shared,
     };
     let mut cluster = Cluster::form(binary, directory, shape, Arc::clone(recorder)).await?;
     let data = Arc::new(Data::create(cluster.client().await?, keys).await?);

@@ -14,13 +14,14 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::cluster::{Cluster, Shape};
+use crate::cluster::{Cluster, Machines, Shape};
 use meter::Meter;
 
 pub async fn run(binary: &Path, directory: &Path, table: &Path) -> anyhow::Result<()> {
     let shape = Shape {
         nodes: 3,
         partition_bits: 6,
+        machines: Machines::Shared,
     };
     let mut cluster = Cluster::form(binary, directory, shape, Arc::default()).await?;
     let client = cluster.client().await?;

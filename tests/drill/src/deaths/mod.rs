@@ -1,5 +1,6 @@
-//! `make deaths`: kills, stops and restarts one node of three or five, while each kind of request
-//! runs at a fixed rate. Prints the slowest request of each kind, and plots the kill.
+//! `make deaths`: kills, stops and restarts one node of three or five, and stalls its disk, while
+//! each kind of request runs at a fixed rate. Prints the slowest request of each kind, and plots
+//! the kill. Each node has a network namespace of its own.
 
 mod plot;
 mod workload;
@@ -15,14 +16,15 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep};
 
-use crate::cluster::{Cluster, Shape};
-use workload::{ROWS, RequestKind, Workload};
+use crate::cluster::{Cluster, Machines, Shape};
+use workload::{ROWS, RequestKind, Workload, activate_all_partitions};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fault {
     None,
     Kill,
     Hang,
+    Stall,
     Restart,
 }
 
@@ -36,51 +38,60 @@ struct Sample {
 }
 
 pub async fn run(binary: &Path, directory: &Path, plot: &Path) -> anyhow::Result<()> {
-    let mut runs = Vec::new();
-    for nodes in [3, 5] {
-        let directory = directory.join(nodes.to_string());
+    for (nodes, partition_bits) in [(3, 8), (3, 12), (5, 8)] {
+        let directory = directory.join(format!("{nodes}-{partition_bits}"));
         fs::create_dir(&directory)?;
         let shape = Shape {
             nodes,
-            partition_bits: 6,
+            partition_bits,
+            machines: Machines::Separate,
         };
         let mut cluster = Cluster::form(binary, &directory, shape, Arc::default()).await?;
-        // Each fault strikes another node, which still proposes for its strong keys.
-        for (fault, node) in FAULTS.into_iter().zip([0, 1, 2, 3]) {
-            let samples = measure(&mut cluster, fault, node).await?;
-            if (nodes, fault) == (3, Fault::Kill) {
+        let mut runs = Vec::new();
+        // Each fault strikes another node than the last, so the victim still proposes for its keys.
+        for (round, fault) in (0..).zip(FAULTS) {
+            let samples = measure(&mut cluster, fault, round % nodes + 1, round).await?;
+            if (nodes, partition_bits, fault) == (3, 8, Fault::Kill) {
                 fs::write(plot, plot::draw(&samples))?;
             }
             runs.push(samples);
         }
+        println!("{nodes} nodes, {} partitions:\n", 1 << partition_bits);
+        print_table(&runs);
     }
-    println!(
-        "| slowest request in ms, on 3 / 5 nodes | no fault | kill | hang | orderly restart |"
-    );
-    println!("|---|--:|--:|--:|--:|");
-    for (title, kinds) in ROWS {
-        let slowest = |samples: &[Sample]| {
-            let samples = samples
-                .iter()
-                .filter(|it| it.at >= -1.0 && kinds.contains(&it.kind));
-            samples.map(|sample| sample.took_ms).fold(0.0, f64::max)
-        };
-        let (three, five) = runs.split_at(FAULTS.len());
-        let cells = three.iter().zip(five);
-        let cells =
-            cells.map(|(three, five)| format!("{:.0} / {:.0}", slowest(three), slowest(five)));
-        println!("| {title} | {} |", Vec::from_iter(cells).join(" | "));
-    }
-    println!("\nNo request failed. The plot is in {}.", plot.display());
+    println!("No request failed. The plot is in {}.", plot.display());
     Ok(())
 }
 
+/// `runs` has the samples of each fault.
+fn print_table(runs: &[Vec<Sample>]) {
+    println!("| slowest request, ms | no fault | kill | hang | stalled disk | orderly restart |");
+    println!("|---|--:|--:|--:|--:|--:|");
+    for (title, kinds) in ROWS {
+        let slowest = |samples: &Vec<Sample>| {
+            let counts = |sample: &&Sample| sample.at >= -1.0 && kinds.contains(&sample.kind);
+            let times = samples.iter().filter(counts).map(|sample| sample.took_ms);
+            format!("{:.0}", times.fold(0.0, f64::max))
+        };
+        let cells = Vec::from_iter(runs.iter().map(slowest));
+        println!("| {title} | {} |", cells.join(" | "));
+    }
+    println!();
+}
+
 /// Runs all kinds before and after a fault, and brings the node back.
-async fn measure(cluster: &mut Cluster, fault: Fault, node: u8) -> anyhow::Result<Vec<Sample>> {
+async fn measure(
+    cluster: &mut Cluster,
+    fault: Fault,
+    node: u8,
+    round: u8,
+) -> anyhow::Result<Vec<Sample>> {
     let mut workloads = Vec::new();
     for &kind in ROWS.iter().flat_map(|(_, kinds)| *kinds) {
-        workloads.push(Arc::new(Workload::prepare(cluster, kind, node).await?));
+        workloads.push(Arc::new(Workload::prepare(cluster, kind, round).await?));
     }
+    activate_all_partitions(cluster, round).await?;
+    let mut stall = Vec::new();
     let (began, count) = (Instant::now(), u32::try_from(workloads.len())?);
     let (is_over, over) = watch::channel(false);
     let loads = (0..).zip(&workloads).map(|(place, workload)| {
@@ -93,6 +104,7 @@ async fn measure(cluster: &mut Cluster, fault: Fault, node: u8) -> anyhow::Resul
             Fault::None => {}
             Fault::Kill => cluster.stop(node, "KILL").await?,
             Fault::Hang => cluster.signal(node, "STOP").await?,
+            Fault::Stall => stall = cluster.stall_disk(node)?,
             Fault::Restart => {
                 cluster.stop(node, "TERM").await?;
                 sleep(Duration::from_secs(1)).await;
@@ -107,6 +119,7 @@ async fn measure(cluster: &mut Cluster, fault: Fault, node: u8) -> anyhow::Resul
     match fault {
         Fault::Kill => cluster.start(node)?,
         Fault::Hang => cluster.signal(node, "CONT").await?,
+        Fault::Stall => drop(stall),
         Fault::None | Fault::Restart => {}
     }
     cluster.wait_until_healthy().await?;
@@ -146,7 +159,13 @@ async fn send_steadily(
     requests.join_all().await.into_iter().collect()
 }
 
-const FAULTS: [Fault; 4] = [Fault::None, Fault::Kill, Fault::Hang, Fault::Restart];
+const FAULTS: [Fault; 5] = [
+    Fault::None,
+    Fault::Kill,
+    Fault::Hang,
+    Fault::Stall,
+    Fault::Restart,
+];
 /// The time between two requests of a kind.
 const PERIOD: Duration = Duration::from_millis(100);
 /// Enough for each client to connect to all nodes, and to learn the usual latencies.

@@ -1,11 +1,12 @@
 //! The kinds of requests. Each has a client and a bucket of its own, so that it has to notice a
 //! dead node by itself.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -41,10 +42,7 @@ pub enum RequestKind {
 pub const ROWS: [(&str, &[RequestKind]); 8] = [
     ("get, find, plain write", &[Get, Find, Put]),
     ("scan, listing", &[Scan, Listing]),
-    (
-        "write that needs one coordinator",
-        &[Increment, Create, Update],
-    ),
+    ("conditional write", &[Increment, Create, Update]),
     ("conditional write that is refused", &[Refused]),
     ("strong write", &[Strong]),
     ("acquiring a lease", &[Lease]),
@@ -154,8 +152,8 @@ impl Workload {
             Put => _ = bucket.put(new_key, "new").await?,
             Scan => ensure!(bucket.scan(key).collect().await?.len() == 1),
             Listing => {
-                let (map, key) = (self.client.topology(), Key::from(key));
-                let partition = map.token(&self.bucket, &key) >> (64 - map.partitions().ilog2());
+                let key = Key::from(key);
+                let partition = partition_of(&self.client, &self.bucket, &key);
                 let listing = bucket.keys().partition(partition.try_into()?);
                 ensure!(listing.collect().await?.contains(&key));
             }
@@ -205,6 +203,26 @@ impl Ticket {
         let title = title.to_owned();
         Self { title, revision: 0 }
     }
+}
+
+/// Makes a conditional write in every partition, so that each has a proposer.
+pub async fn activate_all_partitions(cluster: &Cluster, round: u8) -> anyhow::Result<()> {
+    let (client, name) = (cluster.client().await?, format!("active-{round}"));
+    client.create_bucket(&name).await?;
+    let (bucket, mut active) = (client.bucket(&name), HashSet::new());
+    let keys = (0_u64..).map(|number| Key::from(number.to_string()));
+    let keys = keys.filter(|key| active.insert(partition_of(&client, &name, key)));
+    let keys = keys.take(client.topology().partitions().try_into()?);
+    let create = |key| bucket.put(key, "x").only_if_unchanged().into_future();
+    let created = stream::iter(keys).map(create).buffer_unordered(32);
+    created.try_for_each(async |_| Ok(())).await?;
+    client.close().await;
+    Ok(())
+}
+
+fn partition_of(client: &Client, bucket: &str, key: &Key) -> u64 {
+    let map = client.topology();
+    map.token(bucket, key) >> (64 - map.partitions().ilog2())
 }
 
 fn keys_of_each_node(client: &Client, bucket: &str) -> anyhow::Result<Vec<String>> {
