@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::AsRead;
+
 /// Selects a part of a map for an excerpt. Every variant holds a field path, outermost name first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pick {
@@ -49,7 +51,7 @@ pub enum Pick {
 /// The name of the fields that answer a count. No stored field has an empty name.
 pub const COUNT_FIELD: &[u8] = b"";
 
-/// A precondition for writing a map or a value, checked against the coordinator's replica.
+/// A precondition for writing a map or a value, checked when the write applies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Requirement {
     /// The field is absent.
@@ -79,6 +81,11 @@ pub enum Requirement {
     NoOwnExpiry,
     /// The field exists.
     Present(Vec<ByteBuf>),
+    /// The map is as it was read, except for additions.
+    AsRead(AsRead),
+    /// The write's context covers a version of a register that the map still has. So the map was
+    /// not deleted and created again.
+    SeenRegister,
 }
 
 impl Pick {

@@ -21,6 +21,7 @@
 #![deny(clippy::expect_used)]
 
 mod access;
+mod as_read;
 mod backup;
 mod buckets;
 #[doc(hidden)]
@@ -74,6 +75,7 @@ pub use access::{
     CertifiedKey, Confirmation, EVERY_CLIENT, Grant, MissingRight, Quota, RevokedKey, Right,
     UnknownRight,
 };
+pub use as_read::{AsRead, hash_of_part};
 pub use backup::{
     BackupBucket, BackupChange, BackupEntry, BackupPage, BackupRead, BackupRequest, BackupResponse,
     LoadRequest,

@@ -235,6 +235,11 @@ fn check_requirements(all: &[Requirement]) -> Result<(), LimitError> {
         all.len(),
         MAX_REQUIREMENTS,
     )?;
+    // Each of these visits the whole key.
+    let is_of_key =
+        |it: &&Requirement| matches!(it, Requirement::AsRead(_) | Requirement::SeenRegister);
+    let of_key = all.iter().filter(is_of_key).count();
+    at_most("a key has too many requirements on its read", of_key, 1)?;
     all.iter().try_for_each(|requirement| match requirement {
         Requirement::Missing(path)
         | Requirement::Present(path)
@@ -242,7 +247,14 @@ fn check_requirements(all: &[Requirement]) -> Result<(), LimitError> {
         | Requirement::SmallNumber(path)
         | Requirement::Register(path, _)
         | Requirement::Counter(path, _) => check_field(path),
-        Requirement::AtMost { .. } | Requirement::Exists | Requirement::NoOwnExpiry => Ok(()),
+        Requirement::AsRead(read) => {
+            at_most("too many fields are closed", read.closed.len(), MAX_EDITS)?;
+            read.closed.iter().try_for_each(|path| check_field(path))
+        }
+        Requirement::AtMost { .. }
+        | Requirement::Exists
+        | Requirement::NoOwnExpiry
+        | Requirement::SeenRegister => Ok(()),
     })
 }
 

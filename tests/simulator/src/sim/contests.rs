@@ -15,8 +15,8 @@ use super::turns::TurnBucket;
 use crate::invariants::{Observation, Violation};
 use crate::linearizable::{Answer, Change, Document, Write};
 use wire::{
-    Edit, FailureKind, Key, Kind, Mutation, OperationId, Part, ReadRequest, Request, Requirement,
-    Response, Scope, State,
+    AsRead, Edit, FailureKind, Key, Kind, Mutation, OperationId, Part, ReadRequest, Request,
+    Requirement, Response, Scope, State, hash_of_part, hash_of_value,
 };
 
 #[derive(Debug, Default)]
@@ -76,8 +76,7 @@ impl Simulation {
         match change {
             Change::Swap { expected, new } => {
                 let assign = edit(HOLDER, Kind::Register, Mutation::Put(bytes_of(new).into()));
-                let expected = expected.map(|holder| wire::hash_of_value(&bytes_of(holder)));
-                item.requirements = vec![Requirement::Register(assign.path.clone(), expected)];
+                item.requirements = vec![held_by(expected, &assign, current.operation)];
                 item.edits.push(assign);
             }
             Change::Count => write.return_value = true,
@@ -204,6 +203,24 @@ impl Simulation {
         }
         self.ledger.take_violation()
     }
+}
+
+/// Returns one of the two requirements that say who holds the document. The counter only grows, and
+/// goes together with the holder, so both must give the same answers.
+fn held_by(holder: Option<u64>, assign: &Edit, operation: OperationId) -> Requirement {
+    let holder = holder.map(bytes_of);
+    if operation.sequence.is_multiple_of(2) {
+        let hash = holder.as_deref().map(hash_of_value);
+        return Requirement::Register(assign.path.clone(), hash);
+    }
+    let parts = holder.iter().flat_map(|holder| {
+        let count = hash_of_part(&[COUNT], Kind::Counter, b"");
+        [hash_of_part(&[HOLDER], Kind::Register, holder), count]
+    });
+    Requirement::AsRead(AsRead {
+        parts: parts.collect(),
+        closed: Vec::new(),
+    })
 }
 
 fn bytes_of(holder: u64) -> Vec<u8> {

@@ -1,8 +1,7 @@
 //! Write commands for a vnode, and their results.
 
 mod rejected;
-
-use std::ops::RangeInclusive;
+mod requirement;
 
 use bytes::Bytes;
 
@@ -19,6 +18,7 @@ use ring::{NodeId, Token};
 use wire::{Expiry, Finished, Siblings};
 
 pub use rejected::Rejected;
+pub use requirement::Requirement;
 
 /// A client's write, validated by the server and with its contexts decoded. The whole command is
 /// applied in one atomic batch.
@@ -126,29 +126,6 @@ pub struct Fingerprint {
     pub leaf: Option<Leaf>,
     /// `None` if the whole key was read.
     pub excerpt: Option<Box<Excerpt>>,
-}
-
-/// A [`wire::Requirement`] whose path is checked.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Requirement {
-    /// The field does not exist.
-    Missing(Path),
-    /// The field exists.
-    Present(Path),
-    /// The field does not exist, or is not the key's only content.
-    NotAlone(Path),
-    /// The field holds only numbers that are far from overflowing.
-    SmallNumber(Path),
-    /// The key has visible content.
-    Exists,
-    /// The register shows a value with this hash, or no value.
-    Register(Path, Option<u64>),
-    /// The counter's value is in this range.
-    Counter(Path, RangeInclusive<i64>),
-    /// None of the key's visible values expires.
-    NoOwnExpiry,
-    /// The key's stored rows do not exceed this count and total size.
-    AtMost { rows: usize, bytes: usize },
 }
 
 /// The time to live that a write gives a key. [`Expiry::Default`] stands for no change.

@@ -111,6 +111,11 @@ pub(super) fn requirements(
                 Requirement::Counter(path(field)?, allowed.clone())
             }
             wire::Requirement::NoOwnExpiry => Requirement::NoOwnExpiry,
+            wire::Requirement::AsRead(wire::AsRead { parts, closed }) => Requirement::AsRead {
+                parts: parts.iter().copied().collect(),
+                closed: (closed.iter().map(|field| path(field))).collect::<Result<_, _>>()?,
+            },
+            wire::Requirement::SeenRegister => Requirement::SeenRegister,
             wire::Requirement::AtMost { rows, bytes } => Requirement::AtMost {
                 rows: *rows as usize,
                 bytes: *bytes as usize,

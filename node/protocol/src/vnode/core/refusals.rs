@@ -103,6 +103,11 @@ fn parts_of(requirement: &Requirement) -> (u8, Option<&Path>, [i128; 2]) {
         ),
         Requirement::NoOwnExpiry => (7, None, [0; 2]),
         Requirement::AtMost { .. } => (8, None, [0; 2]),
+        Requirement::AsRead { parts, closed } => {
+            let sum = parts.iter().copied().fold(0, u64::wrapping_add);
+            (9, None, [sum.into(), closed.len() as i128])
+        }
+        Requirement::SeenRegister => (10, None, [0; 2]),
     }
 }
 

@@ -56,7 +56,7 @@ impl Planner<'_> {
     fn is_current(&self, target: &Target) -> Result<bool, SourceError> {
         let whole = || target.prefix.field_range(&Path::root());
         let Some(read) = &target.fingerprint else {
-            return self.has_seen_all(target);
+            return self.has_seen_all(target, &Path::root());
         };
         if let Some(excerpt) = &read.excerpt {
             return Ok(self.fingerprint_of(excerpt)? == read.hash);
@@ -76,11 +76,11 @@ impl Planner<'_> {
         Ok(hash == read.hash || self.other_fingerprints(hash, &copies)?.contains(&read.hash))
     }
 
-    /// Returns true if the client's context covers each visible version, or an alias of it.
-    fn has_seen_all(&self, target: &Target) -> Result<bool, SourceError> {
+    /// Returns true if the client's context covers each visible version of a field, or an alias of
+    /// that version.
+    pub(super) fn has_seen_all(&self, target: &Target, field: &Path) -> Result<bool, SourceError> {
         let (mut unseen, mut copies) = (Vec::new(), Copies::default());
-        let whole = target.prefix.field_range(&Path::root());
-        let has_other = self.find(&whole, |key, row| {
+        let has_other = self.find(&target.prefix.field_range(field), |key, row| {
             let before = (unseen.len(), copies.len());
             let dots = row.versions().keys().copied();
             unseen.extend(dots.filter(|&dot| !target.context.contains(dot)));
@@ -162,6 +162,8 @@ impl Planner<'_> {
                 })?;
                 Ok(!has_other && counter.unsigned_abs() < SMALL.into())
             }
+            Requirement::AsRead { parts, closed } => self.is_as_read(target, parts, closed),
+            Requirement::SeenRegister => self.has_seen_register(target),
             // Already checked before planning, by `has_required_size`.
             Requirement::AtMost { .. } => Ok(true),
         }

@@ -7,6 +7,7 @@
 //! depend on the vnode's rows come last. So duplicate events have the same offset in every
 //! application of an operation ([`crdt::Applications`]).
 
+mod as_read;
 mod bounded;
 mod clear;
 mod conditions;
