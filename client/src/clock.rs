@@ -44,6 +44,24 @@ impl Clock {
     }
 }
 
+/// The end of an operation that takes several requests.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Deadline {
+    pub(crate) clock: Clock,
+    pub(crate) at: Duration,
+}
+
+impl Deadline {
+    pub(crate) fn after(clock: Clock, timeout: Duration) -> Self {
+        let at = clock.now().saturating_add(timeout);
+        Self { clock, at }
+    }
+
+    pub(crate) fn left(self) -> Duration {
+        self.at.saturating_sub(self.clock.now())
+    }
+}
+
 /// Returns the time of day. Only the expiry of mirrored keys depends on it.
 pub(crate) fn wall() -> SystemTime {
     SystemTime::now()

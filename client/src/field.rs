@@ -1,6 +1,8 @@
 //! Types that choose how a field of a [document](crate::Documents) merges.
 //!
-//! | type | concurrent edits |
+//! Closures take effect one after the other. Saves, forms and writes in two regions merge:
+//!
+//! | type | concurrent changes |
 //! |---|---|
 //! | [`Counter`] | both changes count |
 //! | [`Set`] | both apply, and an insertion wins over a removal |
@@ -8,7 +10,7 @@
 //! | [`Flag`], [`DisableFlag`] | enabling wins; disabling wins |
 //! | [`Max`], [`Min`] | the larger or smaller number wins |
 //! | a struct or a map | each field merges separately |
-//! | [`Whole`], a `Vec`, and all others | a closure runs again; of saves, the later wins |
+//! | [`Whole`], a `Vec`, and all others | the later assignment wins |
 //!
 //! In other formats, such as JSON, these types look like their contents.
 
@@ -24,8 +26,8 @@ use wire::Kind;
 /// A number whose concurrent changes add up. Change it with `+=` and `-=`, which saturate at the
 /// limits of `i64`.
 ///
-/// If the closure of an edit assigns a number, the closure runs again after a concurrent change of
-/// the counter. A `save` and a form always send the difference from the number that was read.
+/// Every write sends the difference from the number that was read. [`Save`](crate::Save) says when
+/// a concurrent change makes a save or a form fail.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

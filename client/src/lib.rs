@@ -257,7 +257,7 @@ pub use bucket::strong::{
 };
 #[cfg(feature = "json")]
 pub use bucket::typed::Json;
-pub use bucket::typed::{Codec, MessagePack, ModifyTyped, TryModifyTyped, Typed};
+pub use bucket::typed::{Codec, MessagePack, Typed};
 pub use bucket::watch::{Changes, Event, Live, Mirror, MirrorRequest, Outage, Watch};
 pub use bucket::{
     BoundedCounter, Bucket, Counter, Extreme, Flag, GrowSet, Keys, List, Map, Register, Session,
@@ -276,9 +276,8 @@ pub use notice::{DocumentProblem, Notice};
 pub use observer::{Observation, Observer, OperationEnd};
 pub use operations::{
     Adding, Batch, BatchEdits, BatchItem, Bulk, BulkReport, CounterEdits, Elements, Entry,
-    FlagEdits, Length, ListEdits, MapEdits, Modify, ModifyBytes, MultiGet, MultiGetItem,
-    NumberEdits, Plain, Query, RegisterEdits, Scan, SetEdits, SketchEdits, TryModifyBytes, Update,
-    ValueEdits, Write,
+    FlagEdits, Length, ListEdits, MapEdits, MultiGet, MultiGetItem, NumberEdits, Plain, Query,
+    RegisterEdits, Scan, SetEdits, SketchEdits, Update, Updated, ValueEdits, Write,
 };
 #[doc(hidden)]
 pub use outer_retries::OuterRetries;

@@ -143,7 +143,7 @@ async fn updates_take_turns_and_a_repeated_write_counts_once() -> anyhow::Result
     let add = |old: Option<u32>| old.unwrap_or(0) + 1;
     try_join_all((0..100).map(|_| values.update("stock", merge, add))).await?;
     strong.put("stock", &90).ttl(LONG).await?;
-    try_join_all((0..10).map(|_| strong.modify("stock", add).keep_ttl().into_future())).await?;
+    try_join_all((0..10).map(|_| strong.update("stock", add).keep_ttl().into_future())).await?;
     ensure!(
         strong
             .raw()

@@ -130,7 +130,7 @@ async fn an_update_of_a_strong_key_removes_no_expiry_unasked() -> anyhow::Result
     let client = cluster.client().await?;
     client.create_bucket("seats").strong().await?;
     let seats = client.strong("seats");
-    let confirm = || seats.modify("7a", |old| [&old.unwrap_or_default()[..], b"+"].concat());
+    let confirm = || seats.update("7a", |old| [&old.unwrap_or_default()[..], b"+"].concat());
     let ttl = async || anyhow::Ok(seats.get_with_ttl("7a").await?.context("no key")?.1);
 
     confirm().idempotency_key("first").await?;

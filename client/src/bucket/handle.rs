@@ -1,5 +1,6 @@
 //! The handle of a bucket, from which the handles of its keys and all operations start.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,13 +16,12 @@ use super::session::Session;
 use super::set::{GrowSet, Set};
 use super::typed::{MessagePack, Typed};
 use super::watch::watch_methods;
-use crate::answers::{Found, Read, ReadAnswer};
+use crate::answers::{Found, Read, ReadAnswer, Written};
 use crate::bucket::documents::{Documents, Find};
 use crate::call::ClientCore;
 use crate::key_target::{IntoBytes, KeyTarget, SessionState};
-use crate::operations::{
-    Batch, BatchEdits, Draft, ModifyBytes, MultiGet, Plain, Query, TryModifyBytes, Update, Write,
-};
+use crate::operations::rounds::Closure;
+use crate::operations::{Batch, BatchEdits, Draft, MultiGet, Plain, Query, Update, Write};
 use wire::{Edit, Key, Kind, Mutation, State};
 
 /// A named set of keys. Its kind decides which methods can be used: [`get`](Bucket::get) and
@@ -111,9 +111,9 @@ impl Bucket {
 
     /// Reads a value, passes its siblings to `change` (none if the key does not exist), and writes
     /// the result in their place if they are still current. If another write came first, it starts
-    /// again, until its timeout. So `change` may run several times. Two updates through different
-    /// coordinators can still leave siblings. Nothing is lost, but `change` must be able to merge
-    /// them in the next update.
+    /// again, until its timeout. So `change` may run several times. Updates in two regions, or with
+    /// w = 1, can still leave siblings. Nothing is lost, but `change` must be able to merge them in
+    /// the next update.
     ///
     /// ```no_run
     /// # async fn run(users: starling::Bucket) -> Result<(), starling::Error> {
@@ -127,8 +127,14 @@ impl Bucket {
         &self,
         key: impl Into<Key>,
         change: F,
-    ) -> Update<ModifyBytes<F>> {
-        Update::new(self.target(key), ModifyBytes(change))
+    ) -> Update<F> {
+        let closure = Closure {
+            function: change,
+            change: |change, _, old| Ok(ControlFlow::Continue((change(old).into_bytes(), ()))),
+            decode: |_, _, _| Ok(Some(())),
+            finish: |(), written| written,
+        };
+        Update::new(self.target(key), closure)
     }
 
     /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and
@@ -137,8 +143,19 @@ impl Bucket {
         &self,
         key: impl Into<Key>,
         change: F,
-    ) -> Update<TryModifyBytes<F>> {
-        Update::new(self.target(key), TryModifyBytes(change))
+    ) -> Update<F, (), Result<Written, E>> {
+        let closure = Closure {
+            function: change,
+            change: |change, _, old| {
+                Ok(match change(old) {
+                    Ok(value) => ControlFlow::Continue((value.into_bytes(), ())),
+                    Err(refusal) => ControlFlow::Break(Err(refusal)),
+                })
+            },
+            decode: |_, _, _| Ok(Some(())),
+            finish: |(), written| Ok(written),
+        };
+        Update::new(self.target(key), closure)
     }
 
     /// Returns a value of this bucket.

@@ -1,6 +1,9 @@
 //! Lets one client's updates of a key take turns. Run together, all but one would have to start
 //! again after each write.
+//!
+//! An update that waits can *offer* its work, so that the holder of the turn does it too.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 
 use super::ClientCore;
+use crate::clock::Deadline;
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
 use wire::Key;
@@ -19,6 +23,9 @@ pub(super) type Turns = Mutex<BTreeMap<(String, Key), Queue>>;
 pub(super) struct Queue {
     lock: Arc<tokio::sync::Mutex<()>>,
     length: usize,
+    /// How many updates have entered.
+    tickets: u64,
+    offers: BTreeMap<u64, Box<dyn Any + Send>>,
     last_success: Duration,
 }
 
@@ -26,53 +33,80 @@ pub(super) struct Queue {
 pub(crate) struct Turn {
     client: Arc<ClientCore>,
     name: (String, Key),
+    ticket: u64,
     guard: Option<OwnedMutexGuard<()>>,
+    timeout: Duration,
     /// The timeout restarts whenever an earlier update succeeds. So a long queue drains, but during
     /// an outage all of its updates fail together.
-    pub(crate) deadline: Duration,
+    deadline: Deadline,
 }
 
 impl Turn {
-    pub(crate) async fn wait(
-        client: Arc<ClientCore>,
-        name: (String, Key),
-        timeout: Duration,
-    ) -> Result<Self, Error> {
-        let clock = client.clock();
+    pub(crate) fn new(client: Arc<ClientCore>, name: (String, Key), timeout: Duration) -> Self {
         let mut turn = Self {
+            deadline: Deadline::after(client.clock(), timeout),
             client,
             name,
+            ticket: 0,
             guard: None,
-            deadline: clock.now().saturating_add(timeout),
+            timeout,
         };
-        let lock = turn.with_queue(|queue| {
+        turn.ticket = turn.with_queue(|queue| {
             queue.length += 1;
-            Arc::clone(&queue.lock)
+            queue.tickets += 1;
+            queue.tickets
         });
+        turn
+    }
+
+    /// Waits until the earlier updates have ended.
+    pub(crate) async fn wait(&mut self) -> Result<(), Error> {
+        let lock = self.with_queue(|queue| Arc::clone(&queue.lock));
         let mut locked = std::pin::pin!(lock.lock_owned());
         loop {
-            turn.guard =
-                tokio::time::timeout(turn.deadline.saturating_sub(clock.now()), &mut locked)
-                    .await
-                    .ok();
-            turn.deadline = turn.deadline.max(
-                turn.with_queue(|queue| queue.last_success)
-                    .saturating_add(timeout),
-            );
-            if turn.guard.is_some() {
-                return Ok(turn);
-            } else if turn.deadline <= clock.now() {
+            let guard = tokio::time::timeout(self.deadline.left(), &mut locked);
+            self.guard = guard.await.ok();
+            let last_success = self.with_queue(|queue| queue.last_success);
+            self.deadline.at = (self.deadline.at).max(last_success.saturating_add(self.timeout));
+            if self.guard.is_some() {
+                return Ok(());
+            } else if self.deadline.left().is_zero() {
                 return Err(Error::local(ErrorKind::Timeout, STUCK));
             }
         }
     }
 
-    pub(crate) fn is_taken(client: &ClientCore, name: &(String, Key)) -> bool {
-        lock(&client.turns).contains_key(name)
+    pub(crate) fn deadline(&self) -> Deadline {
+        self.deadline
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     pub(crate) fn handle_success(&self) {
         self.with_queue(|queue| queue.last_success = self.client.clock().now());
+    }
+
+    pub(crate) fn offer(&self, work: impl Any + Send) {
+        self.with_queue(|queue| queue.offers.insert(self.ticket, Box::new(work)));
+    }
+
+    /// Takes back this update's offer. Returns `None` if another update has taken it.
+    pub(crate) fn take_own_offer<W: Any>(&self) -> Option<W> {
+        let offer = self.with_queue(|queue| queue.offers.remove(&self.ticket))?;
+        offer.downcast().ok().map(|work| *work)
+    }
+
+    /// Takes the oldest offers that fit.
+    pub(crate) fn take_offers<W: Any>(&self, most: usize, fits: impl Fn(&W) -> bool) -> Vec<W> {
+        self.with_queue(|queue| {
+            let is_taken =
+                |_: &u64, offer: &mut Box<dyn Any + Send>| offer.downcast_ref().is_some_and(&fits);
+            let taken = queue.offers.extract_if(.., is_taken).take(most);
+            let taken = taken.filter_map(|(_, offer)| offer.downcast().ok());
+            taken.map(|work| *work).collect()
+        })
     }
 
     fn with_queue<T>(&self, action: impl FnOnce(&mut Queue) -> T) -> T {
@@ -88,7 +122,10 @@ impl Drop for Turn {
     fn drop(&mut self) {
         let mut turns = lock(&self.client.turns);
         match turns.get_mut(&self.name) {
-            Some(queue) if queue.length > 1 => queue.length -= 1,
+            Some(queue) if queue.length > 1 => {
+                queue.length -= 1;
+                queue.offers.remove(&self.ticket);
+            }
             _ => drop(turns.remove(&self.name)),
         }
     }

@@ -116,6 +116,17 @@ impl Error {
         self.extras.is_final
     }
 
+    /// Returns whether a node has applied another change under the write's operation id.
+    pub(crate) fn is_id_used(&self) -> bool {
+        let of_attempt = self.extras.attempt_outcome.unwrap_or(self.details.outcome);
+        self.kind() == ErrorKind::BadOperation && of_attempt == Outcome::NotApplied
+    }
+
+    /// Returns the same error, with the id under which the program can repeat its call.
+    pub(crate) fn of_operation(self, operation: OperationId) -> Self {
+        self.with(|details| details.operation = Some(operation))
+    }
+
     /// Returns the same error as one that concerns only the content of this key.
     pub(crate) fn of_key(self, key: &Key) -> Self {
         self.with(|details| {

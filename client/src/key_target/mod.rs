@@ -13,6 +13,7 @@ use futures_util::future::Either;
 use serde_bytes::ByteBuf;
 
 use crate::call::{CallOptions, CallReply, ClientCore, Turn};
+use crate::clock::Deadline;
 use crate::error::{Error, ErrorKind};
 use wire::{Key, Request, SessionWork};
 
@@ -57,18 +58,31 @@ impl KeyTarget {
         }))
     }
 
-    /// Waits until this client's earlier updates of the key have ended.
-    pub(crate) fn wait_for_turn(&self, timeout: Duration) -> OperationFuture<Turn> {
-        Box::pin(Turn::wait(
-            Arc::clone(&self.client),
-            (self.bucket.clone(), self.key.clone()),
-            timeout,
-        ))
+    /// Returns this timeout, or else the client's.
+    pub(crate) fn timeout_or_default(&self, timeout: Option<Duration>) -> Duration {
+        timeout.unwrap_or_else(|| self.client.profile().default_timeout())
     }
 
-    /// Returns whether one of this client's updates of the key has its turn.
-    pub(crate) fn has_queue(&self) -> bool {
-        Turn::is_taken(&self.client, &(self.bucket.clone(), self.key.clone()))
+    /// Returns the deadline of an operation that begins now.
+    pub(crate) fn deadline(&self, timeout: Option<Duration>) -> Deadline {
+        Deadline::after(self.client.clock(), self.timeout_or_default(timeout))
+    }
+
+    /// Takes the last place among this client's updates of the key.
+    pub(crate) fn enter_queue(&self, timeout: Option<Duration>) -> Turn {
+        let name = (self.bucket.clone(), self.key.clone());
+        Turn::new(
+            Arc::clone(&self.client),
+            name,
+            self.timeout_or_default(timeout),
+        )
+    }
+
+    /// Waits until this client's earlier updates of the key have ended.
+    pub(crate) async fn wait_for_turn(&self, timeout: Option<Duration>) -> Result<Turn, Error> {
+        let mut turn = self.enter_queue(timeout);
+        turn.wait().await?;
+        Ok(turn)
     }
 
     /// Returns the key with the same partition key and another sort key.

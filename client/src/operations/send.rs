@@ -48,7 +48,7 @@ pub(crate) enum Condition {
 }
 
 /// The options of a write.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct WriteOptions {
     pub(crate) operation: Option<OperationId>,
     pub(crate) w: Option<u8>,

@@ -217,10 +217,16 @@ async fn an_update_with_an_idempotency_key_counts_once_even_after_other_writes()
 }
 
 #[tokio::test]
-async fn an_update_with_an_uncertain_outcome_continues_with_the_same_id() {
+async fn a_refusal_that_leaves_a_doubt_is_followed_by_no_round() {
     let fake = store(&[Trouble::Doubtful]);
     let client = fake.client().await;
-    client.bucket("values").update("k", next).await.unwrap();
+    let update = || client.bucket("values").update("k", next);
+    let error = update().await.unwrap_err();
+    assert_eq!(error.outcome(), Outcome::MaybeApplied);
+    update()
+        .operation_id(error.operation().unwrap())
+        .await
+        .unwrap();
     assert_eq!(current(&client).await, "1");
     let writes = fake.writes();
     let ids: Vec<OperationId> = writes.iter().map(|(_, write)| write.operation).collect();

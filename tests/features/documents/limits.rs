@@ -57,7 +57,7 @@ async fn a_save_cannot_overfill_a_document_and_can_shrink_an_overfull_one() -> a
     concurrent.views += 1;
     concurrent.save().await?;
     ensure!(posts.raw().map("p").read().await.is_err());
-    let post = posts.edit("p", |_| ()).only_if_unchanged().await?;
+    let post = posts.edit("p", |_| ()).await?;
     ensure!((post.comments.len(), post.likes.len(), post.views.0) == (18, 4_500, 1));
     ensure!(posts.scan("p").collect().await?[0].read.comments == post.comments);
 

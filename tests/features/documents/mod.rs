@@ -5,9 +5,11 @@ mod availability;
 mod concurrent;
 mod defaults;
 mod doubts;
+mod groups;
 mod limits;
 mod races;
 mod restarts;
+mod serial;
 mod spellings;
 #[path = "../../../client/examples/tower_sessions/store.rs"]
 mod store;

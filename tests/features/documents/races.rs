@@ -1,4 +1,4 @@
-//! Closures and saves with default settings, beside another client that changes the same document.
+//! Closures and saves beside another client that changes the same document.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,14 +19,14 @@ pub(super) struct Order {
     pub(super) views: Counter,
     is_shipped: bool,
     tags: Set<u32>,
-    lines: BTreeMap<String, Line>,
+    pub(super) lines: BTreeMap<String, Line>,
     #[serde(alias = "new_messages")]
     unread: Counter,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-struct Line {
+pub(super) struct Line {
     price: u32,
     count: Counter,
 }
@@ -47,8 +47,10 @@ pub(super) async fn rivals<const COUNT: usize>(
     Ok(handles)
 }
 
-/// Updates order `17` with `change`, while the other client makes its update between the first
-/// read and the first write. Returns how often `change` has run, and the order afterwards.
+/// Updates order `17` with `change` and `allow_other_changes`, while the other client makes its
+/// update between the first read and the first write.
+///
+/// Returns how often `change` has run, and the order afterwards.
 async fn race(
     [own, other]: &[Documents<Order>; 2],
     change: fn(&mut Order),
@@ -62,6 +64,7 @@ async fn race(
         }
         change(order);
     })
+    .allow_other_changes()
     .await?;
     Ok((runs, own.get_or_default("17").await?.into_value()))
 }
@@ -106,7 +109,7 @@ async fn two_clients_ship_each_order_once() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_closure_runs_again_only_if_what_it_overwrites_has_changed() -> anyhow::Result<()> {
+async fn a_tolerant_closure_runs_again_after_every_change_but_additions() -> anyhow::Result<()> {
     let (cluster, _) = cluster_with_orders().await?;
     let both = rivals(&cluster).await?;
     let merge = |order: &mut Order| {
@@ -118,6 +121,25 @@ async fn a_closure_runs_again_only_if_what_it_overwrites_has_changed() -> anyhow
     let (runs, order) = race(&both, |order| order.revision += 1, merge).await?;
     ensure!(runs == 1 && order.revision == 1);
 
+    let revise = |order: &mut Order| order.revision += 1;
+    let others: [fn(&mut Order); 3] = [
+        |order| order.is_shipped = true,
+        |order| order.tags.clear(),
+        |order| _ = order.lines.insert("rum".into(), line(1)),
+    ];
+    for other in others {
+        ensure!(race(&both, revise, other).await?.0 == 2);
+    }
+    let (runs, _) = race(&both, merge, |order| order.lines.clear()).await?;
+    ensure!(runs == 1);
+    let (runs, order) = race(
+        &both,
+        |order| order.tags.clear(),
+        |it| _ = it.tags.insert(9),
+    )
+    .await?;
+    ensure!(runs == 2 && order.tags.is_empty());
+
     let raise = |order: &mut Order| order.lines.entry("tea".into()).or_default().price += 5;
     let (runs, order) = race(&both, raise, raise).await?;
     ensure!(runs == 2 && order.lines["tea"].price == 10);
@@ -127,14 +149,14 @@ async fn a_closure_runs_again_only_if_what_it_overwrites_has_changed() -> anyhow
     let (runs, order) = race(&both, raise, |order| order.lines.clear()).await?;
     ensure!(runs == 2 && order.lines["tea"].price == 5);
 
-    // These are more guards than a write may have.
+    // These are more edits than a write without a fingerprint may have.
     let fill = |order: &mut Order| {
         let lines = (0..1_200).map(|number| (number.to_string(), line(1)));
         order.lines.extend(lines);
         order.revision += 1;
     };
     let (runs, order) = race(&both, fill, |order| order.revision += 1).await?;
-    ensure!(runs == 2 && order.revision == 3 && order.lines.len() == 1_201);
+    ensure!(runs == 2 && order.revision == 6 && order.lines.len() == 1_201);
     Ok(())
 }
 
@@ -151,7 +173,8 @@ async fn a_counter_that_two_devices_take_to_zero_is_zero() -> anyhow::Result<()>
     }
     map.counter("unread").add(5).await?;
     let (runs, order) = race(&both, reset, |order| order.unread += 2).await?;
-    ensure!(runs == 1 && order.unread == 2);
+    ensure!(runs == 2 && order.unread == 0);
+    map.counter("unread").add(2).await?;
     let take_two = |order: &mut Order| order.unread -= 2;
     ensure!(race(&both, take_two, take_two).await?.1.unread == -2);
     Ok(())

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use super::mapping::{Difference, Fields, Mismatch, Reader, check_size, replacement};
+use super::mapping::{
+    Difference, Fields, Mismatch, Reader, Rules, check_size, never_met, replacement,
+};
+use super::warnings;
 use crate::answers::{Found, MapState};
 use crate::context::Context;
 use crate::error::Error;
@@ -18,7 +21,7 @@ pub(super) struct Change {
     context: Option<Context>,
     pub(super) requirements: Vec<Requirement>,
     /// The source of the edits, in case their defaults do not fit into one write.
-    pub(super) difference: Option<Arc<Difference>>,
+    difference: Option<Arc<Difference>>,
     is_conditional: bool,
 }
 
@@ -29,6 +32,26 @@ impl Change {
             context: Some(context.clone()),
             ..Self::blind(key, edits)
         }
+    }
+
+    /// Returns the change with these edits of a difference.
+    pub(super) fn of_difference(
+        key: &Key,
+        edits: Vec<Edit>,
+        difference: Arc<Difference>,
+        context: &Context,
+    ) -> Self {
+        Self {
+            difference: Some(difference),
+            ..Self::new(key, edits, context)
+        }
+    }
+
+    /// Returns a change whose condition no document meets.
+    pub(super) fn impossible(key: &Key, context: &Context) -> Self {
+        let mut change = Self::new(key, vec![no_change(b"impossible")], context);
+        change.require([never_met()]);
+        change
     }
 
     fn blind(key: &Key, edits: Vec<Edit>) -> Self {
@@ -98,7 +121,7 @@ impl Change {
     }
 
     /// Returns whether a concurrent change of a field can fail this change.
-    pub(super) fn is_guarded(&self) -> bool {
+    fn is_guarded(&self) -> bool {
         let is_guard = |requirement: &Requirement| {
             !matches!(requirement, Requirement::Exists | Requirement::Present(_))
         };
@@ -114,6 +137,17 @@ impl Change {
         let difference = self.difference.as_ref();
         let fewer = difference.and_then(|it| it.with_fewer_defaults(&self.edits));
         fewer.map(|fewer| self.edits = fewer).is_some()
+    }
+
+    /// Replaces the requirement that nodes of 0.7.0 do not know by a stricter one. Returns whether
+    /// the change has that requirement.
+    pub(super) fn make_exact(&mut self) -> bool {
+        let is_new = |it: &Requirement| matches!(it, Requirement::AsRead(_));
+        let has_new = self.requirements.iter().any(is_new);
+        if has_new {
+            *self = self.clone().only_if_unchanged();
+        }
+        has_new
     }
 
     /// `expiry` sets the time to live of a document that stays.
@@ -166,6 +200,22 @@ impl Change {
             let difference = self.difference.as_ref();
             difference.is_some_and(|it| it.is_outdated(&self.edits, now.value()))
         }
+    }
+}
+
+/// Returns the edits that save a document of the type `T`, within the limit on its size.
+pub(super) fn checked_edits<T>(
+    target: &KeyTarget,
+    difference: &Difference,
+) -> Result<Vec<Edit>, Error> {
+    let edits = (difference.edits(Rules::Edit)).map_err(|it| it.into_error(target, "saved"))?;
+    warnings::check_edits::<T>(&target.client, difference, &edits);
+    match check_size(target, &difference.stored, &edits) {
+        Ok(()) => Ok(edits),
+        Err(error) => difference
+            .with_fewer_defaults(&edits)
+            .filter(|fewer| check_size(target, &difference.stored, fewer).is_ok())
+            .ok_or(error),
     }
 }
 

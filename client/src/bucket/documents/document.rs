@@ -8,15 +8,14 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
 
-use super::change::Change;
-use super::mapping::{Difference, Mismatch, Reading, Rules, check_size, encode, read, reader};
+use super::change::{Change, checked_edits};
+use super::mapping::{Difference, Mismatch, Reading, encode, read, reader};
 use super::save::Save;
-use super::warnings;
 use crate::answers::{Found, MapState, ReadAnswer};
 use crate::context::Context;
 use crate::error::Error;
 use crate::key_target::KeyTarget;
-use wire::{Edit, Requirement};
+use wire::Requirement;
 
 /// A document that was read. It dereferences to your struct: change that, and call
 /// [`save`](Self::save).
@@ -51,7 +50,17 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
     pub(super) fn into_saved_change(self) -> Result<Change, Error> {
         // The changed fields alone would be a document that nobody has written.
         let must_exist = self.exists();
-        let mut change = self.into_change(Difference::guards_of_save).0?;
+        let (target, context) = (&self.target, self.context().clone());
+        let difference = Difference {
+            after: encode(&self.value).map_err(|it| it.into_error(target, "saved"))?,
+            stored: Arc::new(self.stored.into_value()),
+            before: Arc::new(self.before),
+            read: reader::<T>(),
+        };
+        let edits = checked_edits::<T>(target, &difference)?;
+        let guards = difference.guards_of_save(&edits);
+        let mut change = Change::of_difference(&target.key, edits, Arc::new(difference), &context);
+        change.require(guards);
         change.require(must_exist.then_some(Requirement::Exists));
         Ok(change)
     }
@@ -60,50 +69,6 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
     pub(super) fn replacement_by(&self, value: &T) -> Result<Change, Error> {
         let wanted = encode(value).map_err(|it| it.into_error(&self.target, "saved"))?;
         Change::of_replacement(&self.target, &self.stored, &wanted, reader::<T>())
-    }
-
-    /// Returns the change since the read, with the requirements that `guards` chooses for its
-    /// edits.
-    pub(super) fn into_change(
-        self,
-        guards: impl FnOnce(&Difference, &[Edit]) -> Vec<Requirement>,
-    ) -> (Result<Change, Error>, T) {
-        let context = self.context().clone();
-        let Self {
-            value,
-            target,
-            stored,
-            before,
-        } = self;
-        let planned = encode(&value).and_then(|after| {
-            let difference = Difference {
-                stored: stored.into_value(),
-                before,
-                after,
-                read: reader::<T>(),
-            };
-            Ok((difference.edits(Rules::Edit)?, difference))
-        });
-        let (edits, difference) = match planned {
-            Ok(planned) => planned,
-            Err(mismatch) => return (Err(mismatch.into_error(&target, "saved")), value),
-        };
-        warnings::check_edits::<T>(&target.client, &difference, &edits);
-        let guards = guards(&difference, &edits);
-        let edits = match check_size(&target, &difference.stored, &edits) {
-            Ok(()) => Ok(edits),
-            Err(error) => difference
-                .with_fewer_defaults(&edits)
-                .filter(|fewer| check_size(&target, &difference.stored, fewer).is_ok())
-                .ok_or(error),
-        };
-        let change = edits.map(|edits| {
-            let mut change = Change::new(&target.key, edits, &context);
-            change.require(guards);
-            change.difference = Some(Arc::new(difference));
-            change
-        });
-        (change, value)
     }
 }
 

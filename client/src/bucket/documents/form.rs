@@ -10,30 +10,32 @@ use std::time::Duration;
 
 use super::change::Change;
 use super::mapping::{Difference, check_size};
-use super::rounds::Rounds;
+use super::save::Save;
 use crate::answers::{ReadAnswer, Written};
+use crate::clock::Deadline;
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operation_id::of_update;
-use crate::operations::{Ttl, WriteOptions};
-use wire::{Edit, Outcome, Requirement, hash_of_value, no_change};
+use crate::operations::{Query, Ttl, WriteOptions};
+use wire::{Edit, Requirement, hash_of_value, no_change};
 
 /// One submission of a form.
 pub(super) struct Form<'a> {
     pub(super) target: &'a KeyTarget,
     pub(super) options: &'a WriteOptions,
-    pub(super) rounds: Rounds<'a>,
+    pub(super) deadline: Deadline,
     pub(super) context: Context,
 }
 
 impl Form<'_> {
     pub(super) async fn save(
-        &mut self,
+        &self,
         difference: &Difference,
         edits: Vec<Edit>,
     ) -> Result<Written, Error> {
-        let current = self.rounds.read(None, ReadAnswer::map).await?;
+        let read = Query::of_document(self.target, ReadAnswer::map);
+        let current = read.timeout(self.deadline.left()).await?;
         let fitted = difference
             .fit_form(edits.clone(), current.value())
             .map_err(|mismatch| mismatch.into_error(self.target, "read"))?;
@@ -52,9 +54,9 @@ impl Form<'_> {
         };
         let result = async {
             if fitted.respelled.is_none() || self.options.operation.is_none() {
-                match self.rounds.write(save(stored_edits)).await {
+                match self.write(save(stored_edits)).await {
                     // An earlier submission may have claimed the id.
-                    Err(error) if self.options.operation.is_some() && is_id_used(&error) => {}
+                    Err(error) if self.options.operation.is_some() && error.is_id_used() => {}
                     result => return result,
                 }
             } else if let Some(written) = self.find_earlier(save(&fitted.edits)).await? {
@@ -70,16 +72,16 @@ impl Form<'_> {
     }
 
     /// Returns the result of an earlier submission that has met no other spelling. Writes nothing.
-    async fn find_earlier(&mut self, mut plain: Change) -> Result<Option<Written>, Error> {
+    async fn find_earlier(&self, mut plain: Change) -> Result<Option<Written>, Error> {
         plain.requirements = vec![Requirement::Exists, NEVER_MET];
-        match self.rounds.write(plain).await {
+        match self.write(plain).await {
             Ok(written) => Ok(Some(written)),
-            Err(error) if error.kind() == ErrorKind::TooLarge || is_id_used(&error) => Ok(None),
+            Err(error) if error.kind() == ErrorKind::TooLarge || error.is_id_used() => Ok(None),
             Err(error) => Err(error.without_attachment()),
         }
     }
 
-    async fn claim_and_write(&mut self, claim: Change, save: Change) -> Result<Written, Error> {
+    async fn claim_and_write(&self, claim: Change, save: Change) -> Result<Written, Error> {
         let of_claim = WriteOptions {
             ttl: Ttl::Default,
             element_ttl: None,
@@ -88,22 +90,27 @@ impl Form<'_> {
             ..self.options.clone()
         };
         // A resent claim would succeed without saving anything.
-        let claimed = self.rounds.write_with(of_claim, claim).await;
+        let claimed = self.write_with(of_claim, claim).await;
         let claimed = claimed.map_err(Error::without_attachment)?;
         let KeyTarget { bucket, key, .. } = self.target;
         let of_edits = WriteOptions {
             operation: (self.options.operation).map(|id| of_update(id, bucket, key)),
             ..self.options.clone()
         };
-        match self.rounds.write_with(of_edits, save).await {
-            Err(error) if is_id_used(&error) => Ok(claimed),
+        match self.write_with(of_edits, save).await {
+            Err(error) if error.is_id_used() => Ok(claimed),
             result => result,
         }
     }
-}
 
-fn is_id_used(error: &Error) -> bool {
-    error.kind() == ErrorKind::BadOperation && error.outcome() == Outcome::NotApplied
+    async fn write(&self, change: Change) -> Result<Written, Error> {
+        self.write_with(self.options.clone(), change).await
+    }
+
+    async fn write_with(&self, options: WriteOptions, change: Change) -> Result<Written, Error> {
+        let save = Save::of_options(self.target.clone(), change, options);
+        save.run(Some(self.deadline)).await
+    }
 }
 
 /// Returns an edit that changes nothing, and differs between two forms.

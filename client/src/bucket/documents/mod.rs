@@ -73,7 +73,7 @@ pub use write::DocumentWrite;
 /// # }
 /// ```
 ///
-/// A closure runs again if another writer has changed [what it overwrites](DocumentEdit). A
+/// A closure runs again if another writer has [changed the document](DocumentEdit). A
 /// condition has one winner in its region, but writers in two regions can both pass it. Where that
 /// must never happen, use a [`BoundedCounter`](crate::BoundedCounter) or a
 /// [strong key](crate::StrongBucket).
@@ -321,7 +321,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     }
 
     /// Reads a document or its default, calls `change`, and saves the difference. Returns the
-    /// edited struct, without concurrent edits. `change` may run [more than once](DocumentEdit).
+    /// edited struct. If another writer comes first, `change` [runs again](DocumentEdit).
     ///
     /// A closure that may refuse needs [`try_edit`](Self::try_edit):
     ///
@@ -343,8 +343,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     }
 
     /// Works like [`edit`](Self::edit), but `change` may refuse. Then nothing is written, and the
-    /// inner result is the refusal. Otherwise the write applies only if the whole document is still
-    /// as `change` has seen it, so the closure's checks hold.
+    /// inner result is the refusal.
     pub fn try_edit<'a, E>(
         &self,
         key: impl Into<Key>,
@@ -354,13 +353,13 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
             Ok(()) => ControlFlow::Continue(()),
             Err(refusal) => ControlFlow::Break(Err(refusal)),
         };
-        DocumentEdit::new(self.bucket.target(key), Box::new(change), Ok).only_if_unchanged()
+        DocumentEdit::new(self.bucket.target(key), Box::new(change), Ok)
     }
 
     /// Returns the write of a failed save, edit or [batch](DocumentBatch), with its operation id
     /// and options. The change counts once, however often you resend it within 15 minutes. Returns
-    /// `None` if the error came before the write, in which case a new edit is safe. The result of a
-    /// resent batch has the context of the batch's lowest sort key.
+    /// `None` if the error came before the write, or if a write that several edits have shared was not
+    /// applied. A new edit is safe then. The result of a resent batch has the context of the batch's lowest sort key.
     ///
     /// Once the owners that have left an attempt unanswered are back, the resent write succeeds, or
     /// fails as [`NotApplied`](crate::Outcome::NotApplied). A new edit is then safe too.

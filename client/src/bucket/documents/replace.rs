@@ -4,10 +4,12 @@ use std::fmt;
 
 use super::change::Change;
 use super::mapping::{Fields, Mismatch, Reader};
-use super::rounds::Rounds;
-use crate::answers::{ReadAnswer, Written};
+use super::rounds::{Author, DocumentRounds};
+use crate::answers::{Found, MapState, Written};
+use crate::clock::Deadline;
 use crate::error::Error;
 use crate::key_target::{KeyTarget, OperationFuture};
+use crate::operations::rounds::{self, Ending, Identity};
 use crate::operations::{WriteOptions, quorum_and_ttl_options};
 
 /// The replacement of a document, which runs when awaited. It reads the key, and writes only if
@@ -39,19 +41,29 @@ impl IntoFuture for Replace {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let target = &self.target;
-            let wanted = self.wanted.map_err(|it| it.into_error(target, "saved"))?;
-            let mut rounds = Rounds::new(target, &self.options);
-            rounds.take_turn().await?;
-            loop {
-                let stored = rounds.read(None, ReadAnswer::map).await?;
-                let change = Change::of_replacement(target, &stored, &wanted, self.read)?;
-                match rounds.write(change).await {
-                    Ok(written) => return Ok(written),
-                    Err(error) => rounds.handle_failure(error).await?,
-                }
+            let wanted = (self.wanted).map_err(|it| it.into_error(&self.target, "saved"))?;
+            let turn = self.target.wait_for_turn(self.options.timeout).await?;
+            let author = Replacement(wanted, self.read);
+            let mut subject = DocumentRounds::new(self.target, self.options, None, author);
+            match rounds::run(&mut subject, &turn, Identity::Unnamed).await? {
+                Ending::Applied(written) => Ok(written),
+                _ => unreachable!("a replacement never refuses, and has no name"),
             }
         })
+    }
+}
+
+struct Replacement(Fields, Reader);
+
+impl Author for Replacement {
+    async fn change(
+        &mut self,
+        target: &KeyTarget,
+        stored: Found<MapState>,
+        _: Deadline,
+    ) -> Result<Option<Change>, Error> {
+        let Self(wanted, read) = self;
+        Change::of_replacement(target, &stored, wanted, *read).map(Some)
     }
 }
 

@@ -1,101 +1,103 @@
-//! The deadline and the pauses of an operation that reads a document, writes it, and starts again
-//! after a conflict.
-
-use std::time::Duration;
+//! The reads and writes of an operation that reads a document, changes it, and starts again after a
+//! conflict.
 
 use super::change::Change;
 use super::save::Save;
-use crate::answers::{ReadAnswer, Written};
-use crate::call::Turn;
-use crate::clock::random_fraction;
+use crate::answers::{Found, MapState, ReadAnswer, Written};
+use crate::clock::Deadline;
+use crate::context::Context;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
-use crate::operations::{Query, WriteOptions, after_conflicts};
-use wire::{Contention, Outcome};
+use crate::operations::rounds::{Landed, Step, Subject};
+use crate::operations::{Query, WriteOptions};
 
-pub(super) struct Rounds<'a> {
-    target: &'a KeyTarget,
-    options: &'a WriteOptions,
-    deadline: Duration,
-    turn: Option<Turn>,
-    contention: Contention,
-    /// When the last read began.
-    round_began: Duration,
+/// Makes the change of one round.
+pub(super) trait Author: Send {
+    /// Returns `None` if nothing is to be written.
+    fn change(
+        &mut self,
+        target: &KeyTarget,
+        stored: Found<MapState>,
+        deadline: Deadline,
+    ) -> impl Step<Option<Change>>;
 }
 
-impl<'a> Rounds<'a> {
-    pub(super) fn new(target: &'a KeyTarget, options: &'a WriteOptions) -> Self {
-        let timeout = options
-            .timeout
-            .unwrap_or_else(|| target.client.profile().default_timeout());
+pub(super) struct DocumentRounds<A> {
+    target: KeyTarget,
+    options: WriteOptions,
+    r: Option<u8>,
+    pub(super) author: A,
+    /// The context of the last read. A node that gets it has the records of all that was read.
+    context: Option<Context>,
+}
+
+impl<A> DocumentRounds<A> {
+    pub(super) fn new(target: KeyTarget, options: WriteOptions, r: Option<u8>, author: A) -> Self {
         Self {
             target,
             options,
-            deadline: target.client.clock().now().saturating_add(timeout),
-            turn: None,
-            contention: Contention::new(timeout),
-            round_began: Duration::ZERO,
+            r,
+            author,
+            context: None,
         }
     }
 
-    /// Waits for this client's other conditional writes of the key, which would only conflict.
-    pub(super) async fn take_turn(&mut self) -> Result<(), Error> {
-        if self.turn.is_none() {
-            let turn = self.target.wait_for_turn(self.time_left()).await?;
-            self.deadline = turn.deadline;
-            self.turn = Some(turn);
-        }
-        Ok(())
+    fn send(&self, change: Change, deadline: Deadline) -> impl Step<Written> + use<A> {
+        Save::of_options(self.target.clone(), change, self.options.clone()).run(Some(deadline))
+    }
+}
+
+impl<A: Author> Subject for DocumentRounds<A> {
+    type Change = Change;
+    type Written = Written;
+    type Current = Found<MapState>;
+
+    async fn plan(&mut self, deadline: Deadline) -> Result<Option<Change>, Error> {
+        let read = Query::of_document(&self.target, ReadAnswer::map);
+        let stored = read.with_options(self.r, Some(deadline.left())).await?;
+        self.context = (self.options.operation).map(|_| stored.context().clone());
+        self.author.change(&self.target, stored, deadline).await
     }
 
-    /// Returns whether this client's other writes of the key take turns, and this one does not.
-    pub(super) fn would_jump_queue(&self) -> bool {
-        self.turn.is_none() && self.target.has_queue()
-    }
-
-    pub(super) fn read<T>(
+    async fn write(
         &mut self,
-        r: Option<u8>,
-        finish: fn(ReadAnswer) -> Result<T, Error>,
-    ) -> Query<T> {
-        self.round_began = self.target.client.clock().now();
-        Query::of_document(self.target, finish).with_options(r, Some(self.time_left()))
-    }
-
-    pub(super) async fn write(&mut self, change: Change) -> Result<Written, Error> {
-        self.write_with(self.options.clone(), change).await
-    }
-
-    pub(super) async fn write_with(
-        &mut self,
-        options: WriteOptions,
         change: Change,
-    ) -> Result<Written, Error> {
-        let mut save = Save::new(self.target.clone(), Ok(change));
-        save.options = options;
-        let time_left = self.time_left();
-        let written = save.run(Some(time_left)).await?;
-        self.turn.iter().for_each(Turn::handle_success);
-        Ok(written)
-    }
-
-    /// Waits for the next round. Returns the error unless it is a conflict that has changed
-    /// nothing.
-    pub(super) async fn handle_failure(&mut self, error: Error) -> Result<(), Error> {
-        if error.kind() != ErrorKind::NotCurrent || error.outcome() != Outcome::NotApplied {
-            return Err(error);
+        deadline: Deadline,
+    ) -> Result<Landed<Written>, Error> {
+        let is_named = self.options.operation.is_some();
+        match self.send(change, deadline).await {
+            Ok(written) => Ok(match written.is_new() {
+                _ if !written.is_repeated() => Landed::Now(written),
+                Some(true) => Landed::Now(written),
+                Some(false) => Landed::Earlier,
+                None => Landed::Unsure(written),
+            }),
+            Err(error) if is_named && error.is_id_used() => Ok(Landed::Earlier),
+            Err(error) => Err(error),
         }
-        let round = (self.target.client.clock().now()).saturating_sub(self.round_began);
-        let pause = self
-            .contention
-            .pause(round, self.time_left(), random_fraction());
-        let pause = pause.ok_or_else(|| after_conflicts(error, self.contention))?;
-        tokio::time::sleep(pause).await;
-        self.take_turn().await
     }
 
-    fn time_left(&self) -> Duration {
-        self.deadline
-            .saturating_sub(self.target.client.clock().now())
+    async fn was_applied(&mut self, deadline: Deadline) -> Result<bool, Error> {
+        let Some(context) = &self.context else {
+            return Ok(false);
+        };
+        let probe = Change::impossible(&self.target.key, context);
+        match self.send(probe, deadline).await {
+            Err(error) if error.kind() == ErrorKind::NotCurrent => Ok(false),
+            // A resent probe would not save anything.
+            Err(error) if !error.is_id_used() => Err(error.without_attachment()),
+            Ok(_) | Err(_) => Ok(true),
+        }
+    }
+
+    async fn read_current(&mut self, deadline: Deadline) -> Result<Found<MapState>, Error> {
+        // As many replicas must have the change as after a write.
+        let read = Query::of_document(&self.target, ReadAnswer::map);
+        let read = read.with_options(self.options.w, Some(deadline.left()));
+        let (read, named) = (
+            read.confirming(self.options.durability),
+            self.options.operation,
+        );
+        (read.await).map_err(|error| error.with(|details| details.operation = named))
     }
 }

@@ -10,10 +10,11 @@ use super::attempts::Attempts;
 use super::change::Change;
 use super::refusals::explained;
 use crate::answers::{Batched, ReadAnswer, Written};
+use crate::clock::Deadline;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, OperationFuture};
 use crate::operations::{Batch, Query, Ttl, WriteOptions, quorum_and_ttl_options, ttl_ms};
-use wire::{Edit, Expiry, Key, Outcome};
+use wire::{Edit, Expiry, FailureCode, Key, Outcome};
 
 /// The changes to a [`Document`](super::Document), which are sent when awaited. After an error,
 /// [`resend`](super::Documents::resend) returns the same write.
@@ -32,7 +33,7 @@ pub struct Save {
     target: KeyTarget,
     /// The changes of keys with the target's partition key.
     changes: Result<Vec<Change>, Error>,
-    pub(super) options: WriteOptions,
+    options: WriteOptions,
     attempts: Attempts,
 }
 
@@ -40,6 +41,10 @@ impl Save {
     pub(super) fn new(target: KeyTarget, change: Result<Change, Error>) -> Self {
         let options = WriteOptions::new(target.client.profile());
         Self::of_batch(target, change.map(|change| vec![change]), options)
+    }
+
+    pub(super) fn of_options(target: KeyTarget, change: Change, options: WriteOptions) -> Self {
+        Self::of_batch(target, Ok(vec![change]), options)
     }
 
     pub(super) fn of_batch(
@@ -77,7 +82,8 @@ impl Save {
     }
 
     /// Works like [`run_batch`](Self::run_batch), and keeps the context of the lowest sort key.
-    pub(super) async fn run(self, time_left: Option<Duration>) -> Result<Written, Error> {
+    pub(super) async fn run(self, deadline: Option<Deadline>) -> Result<Written, Error> {
+        let time_left = deadline.map(Deadline::left);
         let Batched { contexts, info } = self.run_batch(time_left).await?;
         match contexts.into_values().next() {
             Some(context) => Ok(Written { context, info }),
@@ -104,7 +110,7 @@ impl Save {
         let began = self.target.client.clock().uptime();
         let mut result = self.send(deadline).await;
         while let Err(error) = &result
-            && self.drop_defaults(error)
+            && self.adapt_to(error)
         {
             result = self.send(deadline).await;
         }
@@ -133,17 +139,20 @@ impl Save {
         }
     }
 
-    /// Returns whether there are other edits to try, because this write has broken a limit and was
-    /// never applied. The limit on rows is a setting of the nodes, so the client cannot check it in
-    /// advance.
-    fn drop_defaults(&mut self, error: &Error) -> bool {
-        let is_refused = matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::BadRequest)
-            && error.outcome() == Outcome::NotApplied
-            && self.attempts.first_try().is_none();
-        let changes = self.changes.iter_mut().flatten().filter(|_| is_refused);
-        changes.fold(false, |has_fewer, change| {
-            change.drop_defaults() | has_fewer
-        })
+    /// Returns whether there is another write to try, because this one was never applied, and has
+    /// broken a limit or met a node of 0.7.0. The limit on rows is a setting of the nodes, so the
+    /// client cannot check it in advance.
+    fn adapt_to(&mut self, error: &Error) -> bool {
+        if error.outcome() != Outcome::NotApplied || self.attempts.first_try().is_some() {
+            return false;
+        }
+        let adapt = match error.kind() {
+            _ if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => Change::make_exact,
+            ErrorKind::TooLarge | ErrorKind::BadRequest => Change::drop_defaults,
+            _ => return false,
+        };
+        let changes = self.changes.iter_mut().flatten();
+        changes.fold(false, |has_changed, change| adapt(change) | has_changed)
     }
 
     /// Returns the options of a call that begins now.

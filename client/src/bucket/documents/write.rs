@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use super::change::Change;
 use super::form::Form;
 use super::mapping::{Difference, Rules, encode, reader};
-use super::rounds::Rounds;
+use super::save::Save;
 use super::warnings;
 use crate::answers::Written;
 use crate::context::Context;
@@ -68,16 +68,16 @@ impl DocumentWrite {
     write_options!(options, target);
 
     async fn run(self) -> Result<Written, Error> {
-        let target = &self.target;
-        let mut rounds = Rounds::new(target, &self.options);
         let (edits, difference, context) = match self.plan? {
-            Plan::Creation(change) => return rounds.write(change).await,
+            Plan::Creation(change) => {
+                return Save::of_options(self.target, change, self.options).await;
+            }
             Plan::Form(edits, difference, context) => (edits, difference, context),
         };
-        let mut form = Form {
-            target,
+        let form = Form {
+            target: &self.target,
             options: &self.options,
-            rounds,
+            deadline: self.target.deadline(self.options.timeout),
             context,
         };
         form.save(&difference, edits).await

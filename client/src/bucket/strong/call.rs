@@ -117,38 +117,44 @@ impl<T: 'static> IntoFuture for StrongCall<T> {
     type IntoFuture = OperationFuture<T>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
-            let target = self.target;
-            let action = self.action?;
-            let operation = self
-                .operation
-                .unwrap_or_else(|| target.client.next_operation());
-            let mut options = CallOptions::read(Route::Owners, self.timeout);
-            let mut outcome = Outcome::NotApplied;
-            if let StrongAction::Write { .. } = action {
-                options.access = Access::Write;
-                options.operation = Some(operation);
-                outcome = Outcome::MaybeApplied;
-            }
-            let request = StrongRequest {
-                bucket: target.bucket.clone(),
-                key: target.key.clone(),
-                action,
-                operation,
-                age_ms: u64::try_from(self.tried_before.as_millis()).unwrap_or(u64::MAX),
-                timeout_ms: 0,
-            };
-            request.check()?;
-            let reply = target
-                .client
-                .call(options, Request::Strong(request))
-                .await?;
-            let result = match reply.response {
-                Response::Strong(response) => (self.finish)(&target, response),
-                _ => None,
-            };
-            result.unwrap_or_else(|| Err(Error::unexpected(reply.node, outcome)))
-        })
+        Box::pin(async move { Ok(self.send().await?.0) })
+    }
+}
+
+impl<T> StrongCall<T> {
+    /// Returns the result, and whether no other attempt of this call can have been applied.
+    pub(super) async fn send(self) -> Result<(T, bool), Error> {
+        let target = self.target;
+        let action = self.action?;
+        let operation = self
+            .operation
+            .unwrap_or_else(|| target.client.next_operation());
+        let mut options = CallOptions::read(Route::Owners, self.timeout);
+        let mut outcome = Outcome::NotApplied;
+        if let StrongAction::Write { .. } = action {
+            options.access = Access::Write;
+            options.operation = Some(operation);
+            outcome = Outcome::MaybeApplied;
+        }
+        let request = StrongRequest {
+            bucket: target.bucket.clone(),
+            key: target.key.clone(),
+            action,
+            operation,
+            age_ms: u64::try_from(self.tried_before.as_millis()).unwrap_or(u64::MAX),
+            timeout_ms: 0,
+        };
+        request.check()?;
+        let reply = target
+            .client
+            .call(options, Request::Strong(request))
+            .await?;
+        let result = match reply.response {
+            Response::Strong(response) => (self.finish)(&target, response),
+            _ => None,
+        };
+        let result = result.unwrap_or_else(|| Err(Error::unexpected(reply.node, outcome)))?;
+        Ok((result, reply.others_not_applied))
     }
 }
 

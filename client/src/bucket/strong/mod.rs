@@ -5,6 +5,7 @@ mod lease;
 mod listing;
 mod update;
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use super::keys::Keys;
 use super::watch::watch_methods;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{IntoBytes, KeyTarget};
+use crate::operations::rounds::Closure;
 use wire::{
     Key, LeaseAction, LeaseHolder, OperationId, Precondition, State, StrongAction, StrongResponse,
 };
@@ -22,7 +24,6 @@ use wire::{
 pub use call::StrongCall;
 pub use lease::{DetachedLease, Lease, LeaseRequest};
 pub(super) use listing::confirmed;
-pub(super) use update::Rounds;
 pub use update::StrongUpdate;
 
 /// A bucket whose keys are linearizable: each read sees every write that was acknowledged before it
@@ -134,50 +135,40 @@ impl StrongBucket {
         write(self.target(key), Ok(None))
     }
 
-    /// Reads a key, and writes the result of `change`. If another write came between, the update
-    /// starts again after a random pause, for up to a minute. Returns the written value.
-    ///
-    /// # Errors
-    /// As for a write, and if the key has a time to live: use [`modify`](Self::modify) then. If the
-    /// [outcome](Error::outcome) is unknown, a second `update` may count twice. Pass the error's
-    /// operation id to `modify` instead.
-    pub async fn update<V: IntoBytes>(
+    /// Reads a key, and writes the result of `change`, which may run several times. Returns the
+    /// written value. [`StrongUpdate`] describes the options, and how to repeat an update that may
+    /// have been applied.
+    pub fn update<V: IntoBytes, F: FnMut(Option<Bytes>) -> V>(
         &self,
         key: impl Into<Key>,
-        mut change: impl FnMut(Option<Bytes>) -> V,
-    ) -> Result<Versioned, Error> {
-        self.rounds(key)
-            .update(|old| change(old).into_bytes())
-            .await
+        change: F,
+    ) -> StrongUpdate<F> {
+        let closure = Closure {
+            function: change,
+            change: |change, _, old| Ok(with_bytes(change(old.first().cloned()))),
+            decode: |_, _, stored| Ok(stored.first().cloned()),
+            finish: |value, version| Versioned { value, version },
+        };
+        StrongUpdate::new(self.target(key), closure)
     }
 
-    /// Works like [`update`](Self::update), but takes an operation id, a time to live and a
-    /// timeout.
-    pub fn modify<'a, V: IntoBytes>(
-        &self,
-        key: impl Into<Key>,
-        mut change: impl FnMut(Option<Bytes>) -> V + Send + 'a,
-    ) -> StrongUpdate<'a> {
-        self.rounds(key).modify(move |old| change(old).into_bytes())
-    }
-
-    /// Works like [`modify`](Self::modify), but `change` may refuse. Then nothing is written, and
+    /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and
     /// the inner result is the refusal.
-    pub fn try_update<'a, V: IntoBytes, E>(
+    pub fn try_update<V: IntoBytes, E, F: FnMut(Option<Bytes>) -> Result<V, E>>(
         &self,
         key: impl Into<Key>,
-        mut change: impl FnMut(Option<Bytes>) -> Result<V, E> + Send + 'a,
-    ) -> StrongUpdate<'a, Bytes, Result<Versioned, E>> {
-        self.rounds(key)
-            .try_update(move |old| change(old).map(V::into_bytes))
-    }
-
-    fn rounds(&self, key: impl Into<Key>) -> Rounds<Bytes> {
-        Rounds::new(
-            self.target(key),
-            |_, bytes| Ok(bytes),
-            |_, bytes| Ok(bytes.clone()),
-        )
+        change: F,
+    ) -> StrongUpdate<F, Bytes, Result<Versioned, E>> {
+        let closure = Closure {
+            function: change,
+            change: |change, _, old| {
+                let refuse = |refusal| ControlFlow::Break(Err(refusal));
+                Ok(change(old.first().cloned()).map_or_else(refuse, with_bytes))
+            },
+            decode: |_, _, stored| Ok(stored.first().cloned()),
+            finish: |value, version| Ok(Versioned { value, version }),
+        };
+        StrongUpdate::new(self.target(key), closure)
     }
 
     /// Requests a lease. Awaiting the request waits until the lease is acquired. A lease is
@@ -246,6 +237,12 @@ impl StrongBucket {
             );
         }))
     }
+}
+
+/// Returns a new value of bytes, which is its own encoding.
+fn with_bytes<O>(value: impl IntoBytes) -> ControlFlow<O, (Bytes, Bytes)> {
+    let bytes = value.into_bytes();
+    ControlFlow::Continue((bytes.clone(), bytes))
 }
 
 /// Converts the bytes of a value.

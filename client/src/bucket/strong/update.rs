@@ -4,49 +4,63 @@
 //! how each round ended. A repeated update replays those rounds, and so finds the applied one.
 
 use std::fmt;
-use std::ops::ControlFlow;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{self, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 
-use super::{Decode, StrongCall, Versioned, get, get_with_ttl, not_current};
-use crate::clock::random_fraction;
+use super::{StrongCall, Versioned, get, get_with_ttl, not_current};
+use crate::clock::Deadline;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operation_id::{of_idempotency_key, of_round};
+use crate::operations::Updated;
+use crate::operations::rounds::{
+    self, Closure, Ending, Identity, Landed, Subject, ValueAsker, ValueClosure, ValueEnding,
+};
 use wire::{
     FailureCode, OperationId, Outcome, Precondition, StrongAction, StrongResponse, StrongTtl,
 };
 
-/// An update of a strong key with options, which runs when awaited.
+/// An update of a strong key, which runs when awaited. If another write comes between its read and
+/// its write, the update starts again after a random pause.
 ///
 /// After an error, repeat the update with the error's [operation id](Error::operation) within 15
-/// minutes. The change then counts once, and a repeated update returns the current value.
+/// minutes. The change then counts once, and a repeated update returns the current value, whatever its
+/// closure does. [`report_repetition`](Self::report_repetition) tells the two cases apart.
 ///
 /// If the key has a time to live, the update must choose [`keep_ttl`](Self::keep_ttl),
 /// [`ttl`](Self::ttl) or [`no_ttl`](Self::no_ttl). Otherwise it fails with the code
 /// [`VALUE_EXPIRES`](FailureCode::VALUE_EXPIRES).
 #[must_use = "an update does nothing until it is awaited"]
-pub struct StrongUpdate<'a, T = Bytes, O = Versioned<T>> {
-    rounds: Rounds<T>,
-    change: BoxedChange<'a, T, O>,
-    finish: fn(Versioned<T>) -> O,
+pub struct StrongUpdate<F, T = Bytes, O = Versioned<T>> {
+    settings: Settings,
+    is_reported: bool,
+    closure: ValueClosure<F, T, O, u64>,
 }
 
-type BoxedChange<'a, T, O> = Box<dyn FnMut(Option<T>) -> ControlFlow<O, T> + Send + 'a>;
-type Encode<T> = fn(&KeyTarget, &T) -> Result<Bytes, Error>;
-
-/// All of an update but its closure, which the released `update` does not require to be `Send`.
-pub(in crate::bucket) struct Rounds<T> {
+#[derive(Clone)]
+struct Settings {
     target: KeyTarget,
-    decode: Decode<T>,
-    encode: Encode<T>,
     operation: Option<OperationId>,
     ttl: Option<StrongTtl>,
     /// Whether the program has said that the new value does not expire.
     may_remove_ttl: bool,
     timeout: Duration,
+}
+
+struct StrongRounds {
+    settings: Settings,
+    closure: ValueAsker,
+    id: OperationId,
+    /// The number of the next round.
+    round: u64,
+    /// The version that the last round has left.
+    version: u64,
+    /// The closure has made a value, but the update would remove the key's time to live.
+    would_remove_ttl: bool,
 }
 
 /// How the owners have decided one round.
@@ -56,29 +70,43 @@ struct Decided {
     version: u64,
 }
 
-impl<T, O> StrongUpdate<'_, T, O> {
+impl<F, T, O> StrongUpdate<F, T, O> {
+    pub(in crate::bucket) fn new(target: KeyTarget, closure: Closure<F, T, O, u64>) -> Self {
+        Self {
+            settings: Settings {
+                target,
+                operation: None,
+                ttl: None,
+                may_remove_ttl: false,
+                timeout: LONGEST_UPDATE,
+            },
+            is_reported: false,
+            closure: ValueClosure::new(closure),
+        }
+    }
+
     /// Sets the operation id, to repeat the update after an error or a restart.
     pub fn operation_id(mut self, operation: OperationId) -> Self {
-        self.rounds.operation = Some(operation);
+        self.settings.operation = Some(operation);
         self
     }
 
     /// Derives the operation id from a string, such as an order number.
     pub fn idempotency_key(self, name: &str) -> Self {
-        let KeyTarget { bucket, key, .. } = &self.rounds.target;
+        let KeyTarget { bucket, key, .. } = &self.settings.target;
         let operation = of_idempotency_key(bucket, key, name);
         self.operation_id(operation)
     }
 
     /// Lets the new value expire when the old one would have, if at all.
     pub fn keep_ttl(mut self) -> Self {
-        self.rounds.ttl = Some(StrongTtl::Keep);
+        self.settings.ttl = Some(StrongTtl::Keep);
         self
     }
 
     /// Lets the new value expire, as [`StrongCall::ttl`] does.
     pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.rounds.ttl = Some(StrongTtl::After(
+        self.settings.ttl = Some(StrongTtl::After(
             u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),
         ));
         self
@@ -86,168 +114,140 @@ impl<T, O> StrongUpdate<'_, T, O> {
 
     /// Writes a value that does not expire, even if the old one did.
     pub fn no_ttl(mut self) -> Self {
-        self.rounds.ttl = None;
-        self.rounds.may_remove_ttl = true;
+        self.settings.ttl = None;
+        self.settings.may_remove_ttl = true;
         self
     }
 
     /// Sets how long all rounds together may take. The default is one minute.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.rounds.timeout = timeout;
+        self.settings.timeout = timeout;
         self
     }
+
+    /// Runs the update, and also tells whether an earlier call with the same
+    /// [idempotency key](Self::idempotency_key) or operation id has made the change. That costs
+    /// one more request.
+    ///
+    /// # Errors
+    /// As for the update.
+    pub async fn report_repetition(mut self) -> Result<Updated<O>, Error> {
+        self.is_reported = true;
+        poll_fn(|context| self.poll_rounds(context)).await
+    }
+
+    fn poll_rounds(&mut self, context: &mut task::Context<'_>) -> Poll<Result<Updated<O>, Error>> {
+        let Settings {
+            target, operation, ..
+        } = &self.settings;
+        self.closure.poll(context, target, |closure| {
+            let rounds = StrongRounds {
+                settings: self.settings.clone(),
+                closure,
+                id: operation.unwrap_or_else(|| target.client.next_operation()),
+                round: 0,
+                version: 0,
+                would_remove_ttl: false,
+            };
+            Box::pin(rounds.run(Identity::of(operation.is_some(), self.is_reported)))
+        })
+    }
 }
 
-impl<'a, T: Send + 'static, O: Send + 'a> IntoFuture for StrongUpdate<'a, T, O> {
+/// No field is pinned: the futures are boxed.
+impl<F, T, O> Unpin for StrongUpdate<F, T, O> {}
+
+impl<F, T, O> Future for StrongUpdate<F, T, O> {
     type Output = Result<O, Error>;
-    type IntoFuture = BoxFuture<'a, Self::Output>;
 
-    fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.rounds.run(self.change, self.finish))
+    fn poll(self: Pin<&mut Self>, context: &mut task::Context<'_>) -> Poll<Self::Output> {
+        let updated = self.get_mut().poll_rounds(context);
+        updated.map_ok(|updated| updated.value)
     }
 }
 
-impl<T: 'static> Rounds<T> {
-    pub(in crate::bucket) fn new(target: KeyTarget, decode: Decode<T>, encode: Encode<T>) -> Self {
-        Self {
-            target,
-            decode,
-            encode,
-            operation: None,
-            ttl: None,
-            may_remove_ttl: false,
-            timeout: LONGEST_UPDATE,
-        }
+impl Subject for StrongRounds {
+    type Change = (Bytes, Precondition);
+    type Written = u64;
+    type Current = (Vec<Bytes>, u64);
+
+    async fn plan(&mut self, deadline: Deadline) -> Result<Option<Self::Change>, Error> {
+        let settings = &self.settings;
+        let read = get_with_ttl(settings.target.clone(), |_, bytes| Ok(bytes));
+        let (old, ttl) = read.timeout(self.patience(deadline)).await?.unzip();
+        let version = old.as_ref().map(|old| old.version);
+        let old = Vec::from_iter(old.map(|old| old.value));
+        let new = self.closure.ask(old).await.flatten();
+        let is_ttl_undecided = settings.ttl.is_none() && !settings.may_remove_ttl;
+        self.would_remove_ttl = new.is_some() && ttl.flatten().is_some() && is_ttl_undecided;
+        let condition = version.map_or(Precondition::Absent, Precondition::Version);
+        Ok(new
+            .filter(|_| !self.would_remove_ttl)
+            .map(|new| (new, condition)))
     }
 
-    pub(in crate::bucket) async fn update(
-        self,
-        mut change: impl FnMut(Option<T>) -> T,
-    ) -> Result<Versioned<T>, Error> {
-        self.run(|old| ControlFlow::Continue(change(old)), |new| new)
-            .await
-    }
-
-    pub(in crate::bucket) fn modify<'a>(
-        self,
-        mut change: impl FnMut(Option<T>) -> T + Send + 'a,
-    ) -> StrongUpdate<'a, T> {
-        StrongUpdate {
-            rounds: self,
-            change: Box::new(move |old| ControlFlow::Continue(change(old))),
-            finish: |new| new,
-        }
-    }
-
-    pub(in crate::bucket) fn try_update<'a, E>(
-        self,
-        mut change: impl FnMut(Option<T>) -> Result<T, E> + Send + 'a,
-    ) -> StrongUpdate<'a, T, Result<Versioned<T>, E>> {
-        let change = move |old| {
-            change(old).map_or_else(
-                |refusal| ControlFlow::Break(Err(refusal)),
-                ControlFlow::Continue,
-            )
-        };
-        StrongUpdate {
-            rounds: self,
-            change: Box::new(change),
-            finish: Ok,
-        }
-    }
-
-    async fn run<O>(
-        self,
-        mut change: impl FnMut(Option<T>) -> ControlFlow<O, T>,
-        finish: fn(Versioned<T>) -> O,
-    ) -> Result<O, Error> {
-        let client = &self.target.client;
-        let clock = client.clock();
-        let id = self.operation.unwrap_or_else(|| client.next_operation());
-        let patience = self.timeout.min(client.profile().default_timeout());
-        let turn = self.target.wait_for_turn(self.timeout).await?;
-        let left = || patience.min(turn.deadline.saturating_sub(clock.now()));
-        let read = || get(self.target.clone(), self.decode).timeout(left());
-        let mut round = 0;
+    async fn write(
+        &mut self,
+        (bytes, condition): Self::Change,
+        deadline: Deadline,
+    ) -> Result<Landed<u64>, Error> {
         loop {
-            let began = clock.now();
-            let old = get_with_ttl(self.target.clone(), self.decode).timeout(left());
-            let (old, ttl) = old.await?.unzip();
-            let condition = old.as_ref().map_or(Precondition::Absent, |old| {
-                Precondition::Version(old.version)
-            });
-            let changed = match change(old.map(|old| old.value)) {
-                ControlFlow::Continue(_) if ttl.flatten().is_some() && self.is_ttl_undecided() => {
-                    ControlFlow::Break(Err(expiring_key(&self.target)))
-                }
-                changed => changed.map_break(Ok),
+            let KeyTarget { bucket, key, .. } = &self.settings.target;
+            let id = of_round(self.id, self.round, bucket, key);
+            let write = self.settings.write(bytes.clone(), condition).with_id(id);
+            let sent = write.timeout(self.patience(deadline)).send().await;
+            let (decided, is_only_attempt) = sent.map_err(|error| with_id(error, self.id))?;
+            self.round += 1;
+            self.version = decided.version;
+            return match (decided.is_applied, decided.is_repeated) {
+                // This round is over, but a later one of an earlier call may have been applied.
+                (false, true) => continue,
+                (false, false) => Err(not_current(&self.settings.target, self.version, false)),
+                (true, false) => Ok(Landed::Now(self.version)),
+                (true, true) if is_only_attempt => Ok(Landed::Earlier),
+                (true, true) => Ok(Landed::Unsure(self.version)),
             };
-            let (new, bytes, condition) = match changed {
-                ControlFlow::Continue(value) => {
-                    let bytes = (self.encode)(&self.target, &value)?;
-                    (Ok(value), bytes, condition)
-                }
-                ControlFlow::Break(refusal) if self.operation.is_none() => return refusal,
-                // The closure may refuse only because an earlier call has made its change. A write
-                // that cannot succeed finds out.
-                ControlFlow::Break(refusal) => {
-                    (Err(refusal), Bytes::new(), Precondition::Version(u64::MAX))
-                }
-            };
-            let write = self.write(bytes, condition).with_id(of_round(
-                id,
-                round,
-                &self.target.bucket,
-                &self.target.key,
-            ));
-            let Decided {
-                is_applied,
-                is_repeated,
-                version,
-            } = write
-                .timeout(left())
-                .await
-                .map_err(|error| with_id(error, id))?;
-            turn.handle_success();
-            match new {
-                new if is_applied && is_repeated && self.operation.is_some() => {
-                    let current = read().await.map_err(|error| {
-                        with_id(
-                            error.with(|details| details.outcome = Outcome::MaybeApplied),
-                            id,
-                        )
-                    })?;
-                    let value = current.or_else(|| {
-                        Some(Versioned {
-                            value: new.ok()?,
-                            version,
-                        })
-                    });
-                    return value.map(finish).ok_or_else(Error::applied_and_deleted);
-                }
-                Ok(value) if is_applied => return Ok(finish(Versioned { value, version })),
-                Err(refusal) if !is_repeated => return refusal,
-                Ok(_) | Err(_) => round += 1,
-            }
-            if !is_repeated {
-                // Rivals collide for as long as a round takes, so the pause is measured in rounds.
-                let longest = clock
-                    .now()
-                    .saturating_sub(began)
-                    .saturating_mul(1 << round.min(5));
-                let pause = longest.min(LONGEST_PAUSE).mul_f64(random_fraction());
-                if pause >= left() {
-                    return Err(not_current(&self.target, version, false));
-                }
-                tokio::time::sleep(pause).await;
-            }
         }
     }
 
-    fn is_ttl_undecided(&self) -> bool {
-        self.ttl.is_none() && !self.may_remove_ttl
+    async fn was_applied(&mut self, deadline: Deadline) -> Result<bool, Error> {
+        let impossible = (Bytes::new(), Precondition::Version(u64::MAX));
+        match self.write(impossible, deadline).await {
+            Err(error) if error.kind() == ErrorKind::NotCurrent => Ok(false),
+            written => written.map(|_| true),
+        }
     }
 
+    async fn read_current(&mut self, deadline: Deadline) -> Result<Self::Current, Error> {
+        let read = get(self.settings.target.clone(), |_, bytes| Ok(bytes));
+        let current = read.timeout(self.patience(deadline)).await;
+        Ok(match current.map_err(|error| with_id(error, self.id))? {
+            Some(Versioned { value, version }) => (vec![value], version),
+            None => (Vec::new(), self.version),
+        })
+    }
+}
+
+impl StrongRounds {
+    async fn run(mut self, identity: Identity) -> Result<ValueEnding<u64>, Error> {
+        let Settings {
+            target, timeout, ..
+        } = &self.settings;
+        let turn = target.wait_for_turn(Some(*timeout)).await?;
+        match rounds::run(&mut self, &turn, identity).await? {
+            Ending::Refused if self.would_remove_ttl => Err(expiring_key(&self.settings.target)),
+            ending => Ok(ending),
+        }
+    }
+
+    /// Returns the timeout of one request.
+    fn patience(&self, deadline: Deadline) -> Duration {
+        let usual = self.settings.target.client.profile().default_timeout();
+        usual.min(deadline.left())
+    }
+}
+
+impl Settings {
     fn write(&self, bytes: Bytes, condition: Precondition) -> StrongCall<Decided> {
         let mut action = StrongAction::Write {
             value: Some(Vec::from(bytes).into()),
@@ -280,7 +280,7 @@ impl<T: 'static> Rounds<T> {
 fn expiring_key(KeyTarget { bucket, key, .. }: &KeyTarget) -> Error {
     let message = format!(
         "key {key} of bucket {bucket} has a time to live, which this update would remove; nothing \
-         was written: add `keep_ttl`, `ttl` or `no_ttl`, which `modify` and `try_update` take"
+         was written: add `keep_ttl`, `ttl` or `no_ttl`"
     );
     Error::local(ErrorKind::BadRequest, message)
         .with(|details| details.code = Some(FailureCode::VALUE_EXPIRES))
@@ -297,16 +297,13 @@ fn with_id(error: Error, id: OperationId) -> Error {
     })
 }
 
-impl<T, O> fmt::Debug for StrongUpdate<'_, T, O> {
+impl<F, T, O> fmt::Debug for StrongUpdate<F, T, O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StrongUpdate")
-            .field("key", &self.rounds.target.key)
+            .field("key", &self.settings.target.key)
             .finish_non_exhaustive()
     }
 }
 
-/// The default timeout of an update with all its retries. It leaves room for dozens of rounds at
-/// `LONGEST_PAUSE`, which a contended key may need.
+/// The default timeout of an update with all its rounds, of which a contended key may need dozens.
 const LONGEST_UPDATE: Duration = Duration::from_secs(60);
-/// Caps the exponential back-off, so that a writer that has lost often still gets its turns.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);

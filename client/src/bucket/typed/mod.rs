@@ -29,7 +29,6 @@ use wire::{Edit, Kind, Mutation};
 #[cfg(feature = "json")]
 pub use codec::Json;
 pub use codec::{Codec, MessagePack};
-pub use update::{ModifyTyped, TryModifyTyped};
 
 /// A handle whose values, elements or items have a Rust type. It belongs to a bucket of values
 /// ([`Client::typed`](crate::Client::typed)), or to a value, register, set or list

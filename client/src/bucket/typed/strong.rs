@@ -3,12 +3,13 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::update::{merged, replacing};
 use super::{Codec, Typed, decode, encode};
 use crate::bucket::handle::Bucket;
 use crate::bucket::strong::{
-    self, Rounds, StrongBucket, StrongCall, StrongUpdate, StrongWritten, Versioned,
+    self, StrongBucket, StrongCall, StrongUpdate, StrongWritten, Versioned,
 };
-use crate::error::Error;
+use crate::operations::rounds::Closure;
 use wire::{Key, Precondition};
 
 impl<T, C> Typed<T, C, Bucket> {
@@ -55,40 +56,45 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, StrongBuck
     }
 
     /// Changes a value, like [`StrongBucket::update`].
-    ///
-    /// # Errors
-    /// As there, and if a value cannot be decoded or encoded.
-    pub async fn update(
+    pub fn update<F: FnMut(Option<T>) -> T>(
         &self,
         key: impl Into<Key>,
-        change: impl FnMut(Option<T>) -> T,
-    ) -> Result<Versioned<T>, Error> {
-        self.rounds(key).update(change).await
-    }
-
-    /// Changes a value with options, like [`StrongBucket::modify`].
-    pub fn modify<'a>(
-        &self,
-        key: impl Into<Key>,
-        change: impl FnMut(Option<T>) -> T + Send + 'a,
-    ) -> StrongUpdate<'a, T> {
-        self.rounds(key).modify(change)
+        change: F,
+    ) -> StrongUpdate<F, T> {
+        let closure = Closure {
+            function: change,
+            change: |change, target, stored| {
+                let old = merged::<T, C>(target, stored, only)?;
+                replacing::<T, C, _>(target, stored, Ok(change(old)))
+            },
+            decode: |_, target, stored| merged::<T, C>(target, stored, only),
+            finish: |value, version| Versioned { value, version },
+        };
+        StrongUpdate::new(self.handle.target(key), closure)
     }
 
     /// Changes a value unless `change` refuses, like [`StrongBucket::try_update`].
-    pub fn try_update<'a, E>(
+    pub fn try_update<E, F: FnMut(Option<T>) -> Result<T, E>>(
         &self,
         key: impl Into<Key>,
-        change: impl FnMut(Option<T>) -> Result<T, E> + Send + 'a,
-    ) -> StrongUpdate<'a, T, Result<Versioned<T>, E>> {
-        self.rounds(key).try_update(change)
+        change: F,
+    ) -> TryUpdate<F, T, E> {
+        let closure = Closure {
+            function: change,
+            change: |change, target, stored| {
+                let old = merged::<T, C>(target, stored, only)?;
+                replacing::<T, C, _>(target, stored, change(old).map_err(Err))
+            },
+            decode: |_, target, stored| merged::<T, C>(target, stored, only),
+            finish: |value, version| Ok(Versioned { value, version }),
+        };
+        StrongUpdate::new(self.handle.target(key), closure)
     }
+}
 
-    fn rounds(&self, key: impl Into<Key>) -> Rounds<T> {
-        Rounds::new(
-            self.handle.target(key),
-            |target, bytes| decode::<T, C>(target, &bytes),
-            |target, value| encode::<T, C>(target, value).map(Into::into),
-        )
-    }
+type TryUpdate<F, T, E> = StrongUpdate<F, T, Result<Versioned<T>, E>>;
+
+/// Stands for the merge of siblings, which a strong key never has.
+fn only<T>(mut siblings: Vec<T>) -> T {
+    siblings.swap_remove(0)
 }

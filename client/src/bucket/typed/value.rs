@@ -3,12 +3,13 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::update::ModifyTyped;
-use super::{Codec, TryModifyTyped, Typed, decode, encode, put, write};
-use crate::answers::{Read, ReadAnswer};
+use super::update::{merged, replacing};
+use super::{Codec, Typed, decode, encode, put, write};
+use crate::answers::{Read, ReadAnswer, Written};
 use crate::bucket::handle::Bucket;
 use crate::bucket::kinds::Value;
 use crate::error::Error;
+use crate::operations::rounds::Closure;
 use crate::operations::{Entry, MultiGet, Plain, Query, Scan, Update, Write};
 use wire::{Key, Kind};
 
@@ -70,10 +71,17 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Bucket> {
         key: impl Into<Key>,
         merge: M,
         change: F,
-    ) -> Update<ModifyTyped<T, C, M, F>> {
-        let target = self.handle.target(key);
-        let modify = ModifyTyped::new(target.clone(), merge, change);
-        Update::new(target, modify)
+    ) -> TypedUpdate<M, F, T> {
+        let closure = Closure {
+            function: (merge, change),
+            change: |(merge, change), target, stored| {
+                let old = merged::<T, C>(target, stored, merge)?;
+                replacing::<T, C, _>(target, stored, Ok(change(old)))
+            },
+            decode: |(merge, _), target, stored| merged::<T, C>(target, stored, merge),
+            finish: |value, written| (value, written),
+        };
+        Update::new(self.handle.target(key), closure)
     }
 
     /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and
@@ -83,12 +91,17 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Bucket> {
         key: impl Into<Key>,
         merge: M,
         change: F,
-    ) -> Update<TryModifyTyped<T, C, M, F>> {
-        let target = self.handle.target(key);
-        Update::new(
-            target.clone(),
-            TryModifyTyped(ModifyTyped::new(target, merge, change)),
-        )
+    ) -> TryUpdate<M, F, T, E> {
+        let closure = Closure {
+            function: (merge, change),
+            change: |(merge, change), target, stored| {
+                let old = merged::<T, C>(target, stored, merge)?;
+                replacing::<T, C, _>(target, stored, change(old).map_err(Err))
+            },
+            decode: |(merge, _), target, stored| merged::<T, C>(target, stored, merge),
+            finish: |value, written| Ok((value, written)),
+        };
+        Update::new(self.handle.target(key), closure)
     }
 
     /// Reads several values, a few at a time, and returns the results in order of arrival.
@@ -109,6 +122,9 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Bucket> {
             .scan_of(partition_key, Kind::Value, decoded::<T, C>)
     }
 }
+
+type TypedUpdate<M, F, T> = Update<(M, F), T, (T, Written)>;
+type TryUpdate<M, F, T, E> = Update<(M, F), T, Result<(T, Written), E>>;
 
 fn decoded<T: DeserializeOwned, C: Codec>(answer: ReadAnswer) -> Result<Read<T>, Error> {
     let target = answer.target.clone();

@@ -1,23 +1,20 @@
 //! Read-modify-write of a value, which starts again after a conflict.
 
-mod modify;
-mod put;
 mod rounds;
 
 use std::fmt;
-use std::future::Future;
-use std::ops::ControlFlow;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{self, Poll};
 
 use super::options::write_options;
+use super::rounds::{Closure, Updated, ValueClosure};
+use super::send::WriteOptions;
 use super::ttl::Ttl;
+use crate::answers::Written;
 use crate::error::Error;
 use crate::key_target::KeyTarget;
-use rounds::{UpdateRounds, UpdateStage};
-
-pub use modify::{Modify, ModifyBytes, TryModifyBytes};
-pub(crate) use rounds::after_conflicts;
+use rounds::ValueRounds;
 
 /// A read-modify-write of one value. Await it to run it. If the value is changed, is deleted or
 /// expires between the read and the write, the update starts again after a random pause, until its
@@ -64,112 +61,84 @@ pub(crate) use rounds::after_conflicts;
 /// the program. An update with an operation id writes the value twice, so it takes about twice as
 /// long.
 #[must_use = "an update does nothing until it is awaited"]
-pub struct Update<M: Modify> {
-    rounds: UpdateRounds<M>,
-    stage: UpdateStage<M::Kept>,
+pub struct Update<F, T = (), O = Written> {
+    target: KeyTarget,
+    options: WriteOptions,
+    r: Option<u8>,
+    is_reported: bool,
+    closure: ValueClosure<F, T, O, Written>,
 }
 
-impl<M: Modify> Update<M> {
-    pub(crate) fn new(target: KeyTarget, modify: M) -> Self {
+impl<F, T, O> Update<F, T, O> {
+    pub(crate) fn new(target: KeyTarget, closure: Closure<F, T, O, Written>) -> Self {
         Self {
-            rounds: UpdateRounds::new(target, modify),
-            stage: UpdateStage::New,
+            options: WriteOptions::new(target.client.profile()),
+            target,
+            r: None,
+            is_reported: false,
+            closure: ValueClosure::new(closure),
         }
     }
 
-    write_options!(rounds.options, rounds.target);
+    write_options!(options, target);
 
     /// Lets the new value expire when the old one would have, if at all. A new key gets the
     /// bucket's default. If a deleted or expired key must not be created again, use `try_update`,
     /// and refuse a missing value.
     pub fn keep_ttl(mut self) -> Self {
-        self.rounds.options.ttl = Ttl::Keep;
+        self.options.ttl = Ttl::Keep;
         self
     }
 
     /// Sets how many replicas must answer each read.
     pub fn r(mut self, r: u8) -> Self {
-        self.rounds.r = Some(r);
+        self.r = Some(r);
         self
     }
 
-    fn wait<T>(&mut self, stage: UpdateStage<M::Kept>) -> Poll<T> {
-        self.stage = stage;
-        Poll::Pending
+    /// Runs the update, and also tells whether an earlier call with the same
+    /// [idempotency key](Self::idempotency_key) or operation id has made the change. That costs
+    /// one more request.
+    ///
+    /// # Errors
+    /// As for the update.
+    pub async fn report_repetition(mut self) -> Result<Updated<O>, Error> {
+        self.is_reported = true;
+        poll_fn(|context| self.poll_rounds(context)).await
+    }
+
+    fn poll_rounds(&mut self, context: &mut task::Context<'_>) -> Poll<Result<Updated<O>, Error>> {
+        self.closure.poll(context, &self.target, |closure| {
+            let rounds = ValueRounds {
+                target: self.target.clone(),
+                options: self.options.clone(),
+                r: self.r,
+                closure,
+            };
+            Box::pin(rounds.run(self.is_reported))
+        })
     }
 }
 
 /// No field is pinned: the futures are boxed.
-impl<M: Modify> Unpin for Update<M> {}
+impl<F, T, O> Unpin for Update<F, T, O> {}
 
 /// A named type instead of a boxed future, so that it is `Send` whenever the closure is.
-impl<M: Modify> Future for Update<M> {
-    type Output = Result<M::Output, Error>;
+impl<F, T, O> Future for Update<F, T, O> {
+    type Output = Result<O, Error>;
 
     fn poll(self: Pin<&mut Self>, context: &mut task::Context<'_>) -> Poll<Self::Output> {
-        let this = self.get_mut();
-        loop {
-            let next = match std::mem::replace(&mut this.stage, UpdateStage::Finished) {
-                UpdateStage::New => this.rounds.begin(),
-                UpdateStage::Pausing(mut pause) => match pause.as_mut().poll(context) {
-                    Poll::Ready(()) => ControlFlow::Continue(this.rounds.read()),
-                    Poll::Pending => return this.wait(UpdateStage::Pausing(pause)),
-                },
-                UpdateStage::Reading(mut read) => match read.as_mut().poll(context) {
-                    Poll::Ready(read) => this.rounds.handle_read(read),
-                    Poll::Pending => return this.wait(UpdateStage::Reading(read)),
-                },
-                UpdateStage::Writing(mut write, new) => match write.as_mut().poll(context) {
-                    Poll::Ready(written) => this.rounds.handle_written(written, new),
-                    Poll::Pending => return this.wait(UpdateStage::Writing(write, new)),
-                },
-                UpdateStage::Rewriting(mut write, first, kept) => {
-                    match write.as_mut().poll(context) {
-                        // The change was made by the first write, even if the second one failed.
-                        Poll::Ready(second) => {
-                            let written = second.ok().flatten().unwrap_or(first);
-                            ControlFlow::Break(Ok(M::finish(kept, written)))
-                        }
-                        Poll::Pending => {
-                            return this.wait(UpdateStage::Rewriting(write, first, kept));
-                        }
-                    }
-                }
-                UpdateStage::ReadingApplied(mut read, kept) => match read.as_mut().poll(context) {
-                    Poll::Ready(read) => this.rounds.handle_applied(read, kept),
-                    Poll::Pending => return this.wait(UpdateStage::ReadingApplied(read, kept)),
-                },
-                UpdateStage::Queued(mut turn) => match turn.as_mut().poll(context) {
-                    Poll::Ready(turn) => this.rounds.handle_turn(turn),
-                    Poll::Pending => return this.wait(UpdateStage::Queued(turn)),
-                },
-                UpdateStage::Probing(mut write, unwritten, kept) => {
-                    match write.as_mut().poll(context) {
-                        Poll::Ready(result) => this.rounds.handle_probe(result, unwritten, kept),
-                        Poll::Pending => {
-                            return this.wait(UpdateStage::Probing(write, unwritten, kept));
-                        }
-                    }
-                }
-                UpdateStage::Finished => return Poll::Pending,
-            };
-            match next {
-                ControlFlow::Continue(stage) => this.stage = stage,
-                ControlFlow::Break(result) => {
-                    this.rounds.end_turn(result.is_ok());
-                    return Poll::Ready(result);
-                }
-            }
-        }
+        let updated = self.get_mut().poll_rounds(context);
+        updated.map_ok(|updated| updated.value)
     }
 }
 
-impl<M: Modify> fmt::Debug for Update<M> {
+impl<F, T, O> fmt::Debug for Update<F, T, O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Update")
-            .field("bucket", &self.rounds.target.bucket)
-            .field("key", &self.rounds.target.key)
-            .field("options", &self.rounds.options)
+            .field("bucket", &self.target.bucket)
+            .field("key", &self.target.key)
+            .field("options", &self.options)
             .finish_non_exhaustive()
     }
 }

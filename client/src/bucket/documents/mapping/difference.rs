@@ -4,6 +4,7 @@
 //! local copy of the map, and are refused unless the copy decodes to the program's value.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::Path;
 use super::changes::{Comparison, Rules};
@@ -20,8 +21,8 @@ use wire::{Edit, Kind, MAX_REQUIREMENTS, Mutation, Requirement};
 
 /// A document as it was read, and as the program wants it.
 pub(crate) struct Difference {
-    pub(crate) stored: MapState,
-    pub(crate) before: Reading,
+    pub(crate) stored: Arc<MapState>,
+    pub(crate) before: Arc<Reading>,
     pub(crate) after: Fields,
     pub(crate) read: Reader,
 }
@@ -49,8 +50,8 @@ impl Difference {
             names: read(&stored)?.names,
         };
         Ok(Self {
-            stored,
-            before,
+            stored: Arc::new(stored),
+            before: Arc::new(before),
             after: submitted,
             read,
         })
@@ -235,7 +236,7 @@ impl Difference {
             )
         };
         let edits = &self.stored_edits(edits);
-        let mut saved = self.stored.clone();
+        let mut saved = MapState::clone(&self.stored);
         saved.apply(edits);
         let read_back = (self.read)(&saved)?;
         let is_missing = self.stored.is_empty() && saved.is_empty();

@@ -4,14 +4,14 @@
 //! program would have computed the same change.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use super::Path;
 use super::difference::Difference;
 use super::encode::{Field, Fields, Leaf, Presence, field_at};
 use super::reading::Reading;
 use crate::answers::{FieldState, MapState};
-use crate::field::Arithmetic;
-use wire::{Edit, Kind, Mutation, Requirement, hash_of_value};
+use wire::{Edit, Kind, Mutation, Requirement, hash_of_value, no_change};
 
 impl Difference {
     /// Returns the guards of a save, in which the later assignment wins. But that must not
@@ -38,65 +38,7 @@ impl Difference {
         self.guards_of_save(edits).iter().any(fails) || edits.iter().any(removes_changed_counter)
     }
 
-    /// Returns the guards of a closure, which can run again: for each register that the closure has
-    /// assigned or removed, for each counter that it has assigned or taken to zero, and for each
-    /// entry that it has written to.
-    pub(crate) fn guards_of_closure(
-        &self,
-        edits: &[Edit],
-        arithmetic: Arithmetic,
-    ) -> Vec<Requirement> {
-        let mut guards = Vec::from_iter(self.guards_of_entries(edits));
-        let mut increments = Vec::new();
-        for edit in edits {
-            let shown = || self.before.names.spellings.shown_path(&edit.path);
-            match edit.mutation {
-                Mutation::Put(_) => guards.extend(unchanged(&self.stored, &self.before, &shown())),
-                Mutation::Delete => guard_registers_in(&self.stored, &edit.path, &mut guards),
-                Mutation::Increment(amount) if amount != 0 => increments.push((shown(), amount)),
-                _ => {}
-            }
-        }
-        guards.extend(self.guards_of_counters(&increments, arithmetic));
-        guards
-    }
-
-    /// A counter that is taken to zero must still have the amount that is taken away. The counter
-    /// may have grown, so a reset gets through beside increments.
-    ///
-    /// If `+=` and `-=` do not explain the other changes, the closure has assigned a number. Two
-    /// such differences must not add up, so the changed counters must be as they were read.
-    fn guards_of_counters(
-        &self,
-        increments: &[(Path, i64)],
-        arithmetic: Arithmetic,
-    ) -> Vec<Requirement> {
-        let is_reset = |path: &Path| field_at(&self.after, path) == Some(&Field::Counter(0));
-        let others = increments.iter().filter(|(path, _)| !is_reset(path));
-        let has_assignment = !arithmetic.explains(increments.iter().map(|(_, amount)| *amount))
-            && !arithmetic.explains(others.map(|(_, amount)| *amount));
-        let mut guards = Vec::new();
-        for (shown, amount) in increments {
-            if !has_assignment && !is_reset(shown) {
-                continue;
-            }
-            for path in self.before.names.aliases.paths(shown) {
-                let read = match self.stored.at(&path, Kind::Counter) {
-                    Some(FieldState::Counter(read)) => *read,
-                    _ => 0,
-                };
-                let allowed = match (is_reset(shown), *amount < 0) {
-                    (false, _) => read..=read,
-                    (true, true) => read..=i64::MAX,
-                    (true, false) => i64::MIN..=read,
-                };
-                guards.push(Requirement::Counter(path, allowed));
-            }
-        }
-        guards
-    }
-
-    fn guards_of_entries(&self, edits: &[Edit]) -> impl Iterator<Item = Requirement> {
+    pub(super) fn guards_of_entries(&self, edits: &[Edit]) -> impl Iterator<Item = Requirement> {
         let entries = self.written_entries(edits).into_iter();
         entries.filter_map(|entry| present(&self.stored, &self.before, &entry))
     }
@@ -135,6 +77,11 @@ pub(super) fn present(stored: &MapState, reading: &Reading, entry: &Path) -> Opt
     path.map(Requirement::Present)
 }
 
+/// Returns a requirement that no document meets.
+pub(crate) fn never_met() -> Requirement {
+    Requirement::Counter(no_change(b"").path, RangeInclusive::new(1, 0))
+}
+
 fn has_register(fields: &Fields) -> bool {
     let is_register = |field: &Field| matches!(field, Field::Register(_));
     (fields.values()).any(|field| is_register(field) || field.as_map().is_some_and(has_register))
@@ -148,19 +95,6 @@ pub(super) fn unchanged(stored: &MapState, reading: &Reading, path: &Path) -> Ve
     };
     let paths = reading.names.aliases.paths(path);
     paths.into_iter().map(requirement).collect()
-}
-
-/// Adds the requirements that the registers at or below a stored path are as in `stored`.
-fn guard_registers_in(stored: &MapState, path: &Path, guards: &mut Vec<Requirement>) {
-    if let Some(hash) = hash_at(stored, path) {
-        guards.push(Requirement::Register(path.clone(), Some(hash)));
-    }
-    if let Some(FieldState::Map(map)) = stored.at(path, Kind::Map) {
-        for name in map.names() {
-            let inner = [&path[..], &[name.to_vec().into()]].concat();
-            guard_registers_in(stored, &inner, guards);
-        }
-    }
 }
 
 /// Returns whether a counter at or below a stored path has another value than was read.

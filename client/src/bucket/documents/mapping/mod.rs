@@ -28,6 +28,7 @@
 //! A document or an entry of a map exists only while one of its fields is stored. A register may be
 //! stored as a default, which loses to every assigned value (`defaults.rs`).
 
+mod additions;
 mod aliases;
 mod changes;
 mod check;
@@ -53,6 +54,7 @@ pub(super) use changes::Rules;
 pub(super) use check::{CANNOT_MERGE, problems};
 pub(super) use difference::Difference;
 pub(super) use encode::{Fields, encode};
+pub(super) use guards::never_met;
 pub(super) use mismatch::{Mismatch, dotted};
 pub(super) use reading::{Reader, Reading, decode, read, reader};
 pub(super) use replacement::replacement;
@@ -64,4 +66,4 @@ pub(super) use size::check_size;
 pub(super) use unstored::{Completion, Unstored};
 
 /// The names on the way to a field, outermost first.
-type Path = Vec<serde_bytes::ByteBuf>;
+pub(super) type Path = Vec<serde_bytes::ByteBuf>;

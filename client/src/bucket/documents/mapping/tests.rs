@@ -35,8 +35,8 @@ fn edit_by<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     let edits = encode(&value)
         .and_then(|after| {
             Difference {
-                stored: map.clone(),
-                before,
+                stored: map.clone().into(),
+                before: before.into(),
                 after,
                 read: reader::<T>(),
             }
@@ -231,8 +231,8 @@ fn an_entry_disappears_with_its_last_element() {
         let mut map = store(full).unwrap();
         let before = read::<BTreeMap<char, T>>(&map).unwrap().1;
         let difference = Difference {
-            stored: map.clone(),
-            before,
+            stored: map.clone().into(),
+            before: before.into(),
             after: encode(&BTreeMap::from([('x', T::default())])).unwrap(),
             read: reader::<BTreeMap<char, T>>(),
         };
