@@ -234,6 +234,7 @@ mod operations;
 mod outer_retries;
 pub mod prelude;
 mod routing;
+mod unknown_members;
 
 // The nodes and our tools share these crates with the client. They can change in any release.
 #[doc(hidden)]
@@ -282,6 +283,8 @@ pub use operations::{
 #[doc(hidden)]
 pub use outer_retries::OuterRetries;
 pub use routing::{ClusterMap, NodeInfo};
+#[doc(hidden)]
+pub use unknown_members::Syntax;
 pub use wire::trace::TraceParent;
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,

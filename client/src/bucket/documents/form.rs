@@ -1,10 +1,12 @@
 //! Writes the changes of a web form.
 //!
 //! Nodes recognise a repeated form by its operation id and its edits. But if a key or an element is
-//! stored in another spelling, the edits depend on the document, which the first submission has
-//! changed. Such a form takes two writes. The first changes nothing, and *claims* the operation id
-//! for the form's contents. The second has the edits, under an id that only this form can reach. So
-//! if a node finds that id used for other edits, the form was saved before.
+//! stored in another spelling, or a register has members that the type does not know, the edits
+//! depend on the document, which the first submission has changed.
+//!
+//! Such a form takes two writes. The first changes nothing, and *claims* the operation id for the
+//! form's contents. The second has the edits, under an id that only this form can reach. So if a
+//! node finds that id used for other edits, the form was saved before.
 
 use std::time::Duration;
 

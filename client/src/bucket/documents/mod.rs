@@ -110,8 +110,9 @@ pub use write::DocumentWrite;
 ///
 /// # Fields that other programs have written
 ///
-/// A field that `T` does not know is lost only if its parent is removed, or is a register that gets
-/// rewritten.
+/// A field that `T` does not know is lost only if its parent is removed. That holds inside a
+/// register too, such as a `Whole` or an enum. But there it also goes with a changed item of a
+/// `Vec`, or a changed variant of an enum without `tag`.
 ///
 /// If a register is stored under both its name and an `alias`, the name wins, unless it holds only
 /// a default and the alias holds an assigned value. Counters under both names are added up, and

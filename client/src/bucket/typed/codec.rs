@@ -5,12 +5,17 @@ use serde::de::DeserializeOwned;
 use serde_content::{Serializer, Value};
 
 use crate::canonical::{Sort, sort};
+use crate::unknown_members::Syntax;
 
 /// A format for values. All programs that use a bucket must use the same codec, because the bytes
 /// do not say which one it was.
 pub trait Codec: 'static {
     /// The name of the format in error messages.
     const NAME: &'static str;
+
+    /// Lets an update keep the members that its type does not know.
+    #[doc(hidden)]
+    const SYNTAX: Option<Syntax> = None;
 
     /// Encodes a value.
     ///
@@ -46,6 +51,7 @@ pub struct Json;
 
 impl Codec for MessagePack {
     const NAME: &'static str = "MessagePack";
+    const SYNTAX: Option<Syntax> = Some(Syntax::MessagePack);
 
     fn encode_sorted<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
         Self::encode(&sorted(Serializer::new(), value)?)
@@ -75,6 +81,7 @@ impl Codec for MessagePack {
 #[cfg(feature = "json")]
 impl Codec for Json {
     const NAME: &'static str = "JSON";
+    const SYNTAX: Option<Syntax> = Some(Syntax::Json);
 
     fn encode_sorted<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
         Self::encode(&sorted(Serializer::new().human_readable(), value)?)

@@ -5,6 +5,7 @@
 
 mod codec;
 mod list;
+mod members;
 mod register;
 mod set;
 mod strong;
@@ -24,6 +25,7 @@ use super::handle::Bucket;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operations::{Draft, Plain, Write};
+use members::{decode_repaired, encode_over};
 use wire::{Edit, Kind, Mutation};
 
 #[cfg(feature = "json")]
@@ -72,8 +74,11 @@ pub use codec::{Codec, MessagePack};
 /// sorted, so that a repeated write has the same bytes. A `HashSet` cannot be sorted: use a
 /// `BTreeSet` in a value that you may resend under an idempotency key.
 ///
-/// Mark a field that you add later with `#[serde(default)]`. The `update` of an older program
-/// erases the fields that it does not know; [`Documents`](crate::Documents) keep them.
+/// Mark a field that you add later with `#[serde(default)]`. With MessagePack and JSON, an `update`
+/// writes only the members that it has changed, and keeps those that its type does not know. Such
+/// members go with a `None`, a changed item of a `Vec`, or a changed variant of an enum without
+/// `tag`. `put` stores exactly its value. If a member is stored under both its name and an `alias`,
+/// the name wins.
 ///
 /// # Elements of sets
 ///
@@ -163,9 +168,7 @@ fn encode<T: Serialize + DeserializeOwned, C: Codec>(
     target: &KeyTarget,
     value: &T,
 ) -> Result<Vec<u8>, Error> {
-    C::encode_sorted(value)
-        .and_then(readable::<T, C>)
-        .map_err(|reason| unwritable::<C>(target, reason))
+    encode_over::<T, C>(&[], value).map_err(|reason| unwritable::<C>(target, reason))
 }
 
 /// Encodes a new element of a set. Its bytes identify it, so sorting would make it another element.
@@ -200,7 +203,8 @@ fn unwritable<C: Codec>(target: &KeyTarget, reason: String) -> Error {
 }
 
 fn decode<T: DeserializeOwned, C: Codec>(target: &KeyTarget, bytes: &[u8]) -> Result<T, Error> {
-    C::decode(bytes).map_err(|reason| {
+    let decoded = decode_repaired::<T, C>(bytes);
+    decoded.map(|(value, _)| value).map_err(|reason| {
         let message = format!(
             "the content of {} is not {} of the requested type ({reason}) but {}; nothing was \
              changed: read it as bytes, or request the type that was written",

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Codec, decode, encode};
+use super::members::encode_over;
+use super::{Codec, decode, unwritable};
 use crate::error::Error;
 use crate::key_target::KeyTarget;
 use crate::operations::rounds::Changed;
@@ -28,11 +29,15 @@ pub(super) fn merged<T: DeserializeOwned, C: Codec>(
 /// Encodes the value that replaces these siblings. An `Err` is the output after a refusal.
 pub(super) fn replacing<T: Serialize + DeserializeOwned, C: Codec, O>(
     target: &KeyTarget,
-    _stored: &[Bytes],
+    stored: &[Bytes],
     new: Result<T, O>,
 ) -> Changed<T, O> {
     Ok(match new {
-        Ok(value) => ControlFlow::Continue((encode::<T, C>(target, &value)?.into(), value)),
+        Ok(value) => {
+            let bytes = encode_over::<T, C>(stored, &value);
+            let bytes = bytes.map_err(|reason| unwritable::<C>(target, reason))?;
+            ControlFlow::Continue((bytes.into(), value))
+        }
         Err(refusal) => ControlFlow::Break(refusal),
     })
 }

@@ -19,6 +19,7 @@ use serde::de::{
 use super::Path;
 use super::aliases::{Aliases, Question, Shape};
 use super::encode::{Fields, encode, field_at, is_indivisible};
+use super::members::repair;
 use super::mismatch::{Mismatch, NEEDS_WHOLE};
 use crate::answers::{FieldState, MapState};
 use crate::field::{WHOLE, kind_named};
@@ -68,8 +69,23 @@ struct Asking<'a> {
     entries: Entries<'a, array::IntoIter<&'a [u8], 2>>,
 }
 
-/// Decodes a map, and merges the fields that have aliases under their main names.
+/// Decodes a map, and merges the fields that have aliases under their main names. Within a
+/// register, an alias that stands beside its name is removed.
 pub(super) fn deserialize<T: Serialize + DeserializeOwned>(
+    map: &mut Cow<'_, MapState>,
+) -> Result<(T, SeenNames), Mismatch> {
+    loop {
+        let mismatch = match run_passes::<T>(map) {
+            Err(mismatch) => mismatch,
+            decoded => return decoded,
+        };
+        let error_of = |map: &MapState| run_passes::<T>(&mut Cow::Borrowed(map)).err();
+        let edit = repair(map, &mismatch, error_of).ok_or(mismatch)?;
+        map.to_mut().apply(&[edit]);
+    }
+}
+
+fn run_passes<T: Serialize + DeserializeOwned>(
     map: &mut Cow<'_, MapState>,
 ) -> Result<(T, SeenNames), Mismatch> {
     let pass = Pass::default();

@@ -12,6 +12,7 @@ use super::defaults::missing_defaults;
 use super::edit_list::EditList;
 use super::encode::{Field, Fields, Leaf, field_at};
 use super::guards::{hash_at, present, unchanged};
+use super::members::keep_unknown_members;
 use super::mismatch::Mismatch;
 use super::reading::{Reader, Reading};
 use super::replacement::{stored_form, stores_nothing};
@@ -32,7 +33,8 @@ pub(crate) struct FittedForm {
     /// The edits, with their pushes at the present ends of their lists. Nodes ignore these ends and
     /// the guards when they compare two attempts of a write.
     pub(crate) edits: Vec<Edit>,
-    /// The edits with the stored spellings of keys and elements, if those differ.
+    /// The edits with the stored spellings of keys and elements, and with the members of registers
+    /// that the type does not know, if those make a difference.
     pub(crate) respelled: Option<Vec<Edit>>,
     pub(crate) guards: Vec<Requirement>,
 }
@@ -70,6 +72,8 @@ impl Difference {
         let mut list = EditList::default();
         document.compare(&self.after, &mut list)?;
         let mut edits = list.edits;
+        let read = (&*self.stored, &*self.before);
+        keep_unknown_members(&mut edits, read, &self.after, self.read)?;
         if rules == Rules::Edit {
             edits.extend(missing_defaults(stored, &edits, &self.after)?);
         }
@@ -165,7 +169,9 @@ impl Difference {
                 .filter_map(|it| present(current, &reading, it));
             guards.extend(stored.take(room));
         }
-        let respelled = edits.iter().flat_map(|edit| {
+        let mut complete = edits.clone();
+        keep_unknown_members(&mut complete, (current, &reading), &self.after, self.read)?;
+        let respelled = complete.iter().flat_map(|edit| {
             if names.spellings.affect(&edit.path) {
                 names.stored_edits(edit)
             } else {

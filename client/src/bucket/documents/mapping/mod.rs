@@ -39,6 +39,7 @@ mod difference;
 mod edit_list;
 mod encode;
 mod guards;
+mod members;
 mod mismatch;
 mod reading;
 mod replacement;

@@ -170,6 +170,48 @@ proptest! {
 }
 
 #[test]
+fn an_older_release_keeps_the_unknown_members_of_a_register() {
+    type Of<T> = BTreeMap<char, Whole<T>>;
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    #[serde(default)]
+    struct Old {
+        balance: u8,
+        mail: u8,
+    }
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    #[serde(default)]
+    struct New {
+        balance: u8,
+        is_blocked: bool,
+        #[serde(alias = "mail")]
+        email: u8,
+    }
+    let new = |balance, email| New {
+        balance,
+        is_blocked: true,
+        email,
+    };
+    let map = &mut store(Whole(new(1, 2))).unwrap();
+    let old =
+        |balance, mail| move |all: &mut Of<Old>| _ = all.insert('x', Old { balance, mail }.into());
+    edit(map, old(5, 0)).unwrap();
+    assert_eq!(
+        map.register("x").unwrap(),
+        r#"{"balance":5,"email":2,"is_blocked":true}"#
+    );
+    edit(map, old(5, 7)).unwrap();
+    assert_eq!(*decode::<Of<New>>(map).unwrap()[&'x'], new(5, 2));
+    edit(map, |all: &mut Of<New>| {
+        _ = all.insert('x', new(6, 2).into());
+    })
+    .unwrap();
+    assert_eq!(
+        map.register("x").unwrap(),
+        r#"{"balance":6,"email":2,"is_blocked":true}"#
+    );
+}
+
+#[test]
 fn the_stored_format_is_text_and_sorted_json() {
     for (map, expected) in [
         (store("36".to_owned()), "36"),
