@@ -248,8 +248,8 @@ pub use answers::{
 pub use bucket::Contents;
 pub use bucket::documents::partition::live::{LivePage, Newest, PageChange};
 pub use bucket::documents::{
-    Document, DocumentBatch, DocumentEdit, DocumentWrite, Documents, Find, Ignorable, Listing,
-    Replace, Save, Within, check_document_size,
+    Addition, At, Document, DocumentBatch, DocumentEdit, DocumentWrite, Documents, Find, Ignorable,
+    Listing, Replace, Save, Within, check_document_size,
 };
 pub use bucket::range_delete::{RangeDelete, RangeDeleted};
 pub use bucket::strong::{

@@ -35,7 +35,7 @@ pub use write::{Adding, Elements, Plain, Write};
 
 pub(crate) use edits::{EditTarget, insertion};
 pub(crate) use length::estimated_length;
-pub(crate) use options::{quorum_and_ttl_options, read_options, write_options};
+pub(crate) use options::{quorum_and_ttl_options, read_options, sloppy_options, write_options};
 pub(crate) use send::{Condition, Draft, WriteOptions};
 pub(crate) use ttl::{Ttl, ttl_ms};
-pub(crate) use write::{ListEnd, buffer, buffers};
+pub(crate) use write::{ListEnd, buffer, buffers, find_end};

@@ -12,6 +12,7 @@ use super::Query;
 use super::options::{sloppy_options, write_options};
 use super::send::{Condition, Draft, WriteOptions, send};
 use crate::answers::{ReadAnswer, Written};
+use crate::clock::Deadline;
 use crate::context::Context;
 use crate::error::Error;
 use crate::key_target::{IntoBytes, KeyTarget, OperationFuture};
@@ -130,9 +131,8 @@ impl<M> Write<M> {
     /// A change of the key's time to live does not count. The context must come from a read of the
     /// whole key.
     ///
-    /// The condition sees every earlier acknowledged write, if the two quorums overlap. At one
-    /// coordinator, only one of several concurrent writes succeeds. At different coordinators, as
-    /// in a failover or in two regions, several can succeed.
+    /// The condition sees every earlier acknowledged write, if the two quorums overlap. Like
+    /// `only_if_current`, it has one winner in its region.
     pub fn only_if_unchanged(mut self) -> Self {
         self.draft.condition = Condition::Unchanged;
         self
@@ -237,8 +237,13 @@ impl<M> IntoFuture for Write<M> {
         Box::pin(async move {
             if let Some(end) = end
                 && draft.error.is_none()
+                && let Some(edit) = draft.edits.first_mut()
+                && let Mutation::Insert { after, before, .. } = &mut edit.mutation
             {
-                Box::pin(find_gap(&target, end, &mut draft, &mut options)).await?;
+                let deadline = target.deadline(options.timeout);
+                let neighbour = if end == ListEnd::Back { after } else { before };
+                *neighbour = Box::pin(find_end(&target, end, deadline)).await?;
+                options.timeout = Some(deadline.left());
             }
             let drafts = vec![(target.key.sort.clone(), draft)];
             let (mut contexts, info) = send(&target, drafts, &options).await?;
@@ -261,42 +266,25 @@ impl<M> fmt::Debug for Write<M> {
     }
 }
 
-/// Reads the item at one end of a list, and makes it the neighbour of an insertion. Nodes ignore
-/// the neighbours when they compare two attempts, so a repeated push counts once.
-async fn find_gap(
+/// Reads the position of the item at one end of a list, as the neighbour of an insertion. Nodes
+/// ignore the neighbours when they compare two attempts, so a repeated push counts once.
+pub(crate) async fn find_end(
     target: &KeyTarget,
     end: ListEnd,
-    draft: &mut Draft,
-    options: &mut WriteOptions,
-) -> Result<(), Error> {
-    let clock = target.client.clock();
-    let began = clock.now();
-    let timeout = options
-        .timeout
-        .unwrap_or_else(|| target.client.profile().default_timeout());
-    let left = || timeout.saturating_sub(clock.now().saturating_sub(began));
+    deadline: Deadline,
+) -> Result<Option<ByteBuf>, Error> {
     let mut search = EndSearch::new(end == ListEnd::Back);
-    let position = loop {
+    loop {
         let page = Part::Page(search.page());
         let read = Query::new(target.clone(), Kind::List, page, Ok);
-        let ReadAnswer { node, response, .. } = read.timeout(left()).await?;
+        let ReadAnswer { node, response, .. } = read.timeout(deadline.left()).await?;
         let State::List(items) = response.state else {
             return Err(Error::unexpected(node, Outcome::NotApplied));
         };
         if let ControlFlow::Break(position) = search.handle_page(&items, response.next) {
-            break position;
+            return Ok(position);
         }
-    };
-    options.timeout = Some(left());
-    if let Some(Edit {
-        mutation: Mutation::Insert { after, before, .. },
-        ..
-    }) = draft.edits.first_mut()
-    {
-        let neighbour = if end == ListEnd::Back { after } else { before };
-        *neighbour = position;
     }
-    Ok(())
 }
 
 /// Converts bytes to the type of the wire format.

@@ -1,5 +1,6 @@
 //! Structs that are stored as maps.
 
+mod additions;
 mod application;
 mod availability;
 mod concurrent;
@@ -87,10 +88,7 @@ async fn documents_work_with_sessions_conditions_expiry_and_copies() -> anyhow::
         .expect(0, &["age", "36"])?;
 
     let stale = customers.get_or_default("ada").await?;
-    let saved = customers
-        .edit("ada", |ada| ada.emails.clear())
-        .only_if_unchanged()
-        .await?;
+    let saved = customers.edit("ada", |ada| ada.emails.clear()).await?;
     ensure!(stale.save().only_if_unchanged().await.unwrap_err().kind() == ErrorKind::NotCurrent);
     customers.edit("ada", |_| ()).ttl(HOUR).await?;
     let ada = customers.get_or_default("ada").await?;

@@ -17,7 +17,7 @@ use wire::{Edit, FailureCode, Key, Kind, MAX_REQUIREMENTS, Mutation, Requirement
 pub(super) struct Change {
     pub(super) key: Key,
     pub(super) edits: Vec<Edit>,
-    /// `None` for a creation or a blind deletion.
+    /// `None` for a creation, an addition or a blind deletion.
     context: Option<Context>,
     pub(super) requirements: Vec<Requirement>,
     /// The source of the edits, in case their defaults do not fit into one write.
@@ -54,7 +54,7 @@ impl Change {
         change
     }
 
-    fn blind(key: &Key, edits: Vec<Edit>) -> Self {
+    pub(super) fn blind(key: &Key, edits: Vec<Edit>) -> Self {
         Self {
             key: key.clone(),
             edits,

@@ -1,5 +1,6 @@
 //! Documents: serde structs that are stored as maps, and so merge field by field.
 
+mod at;
 mod attempts;
 mod change;
 mod document;
@@ -35,6 +36,7 @@ use crate::notice::DocumentProblem;
 use crate::operations::{Entry, MultiGet, Plain, Query, Scan, Write};
 use wire::{Key, Kind, State, WatchScope};
 
+pub use at::{Addition, At};
 pub use document::Document;
 pub use edit::{DocumentEdit, Ignorable};
 pub use find::Find;
@@ -221,6 +223,12 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
             .of_type(mapping::DocumentType::of::<T>())
     }
 
+    /// Returns the handle for additions to one document, which need no read:
+    /// `customers.at("ada").counter("visits").add(1)`.
+    pub fn at(&self, key: impl Into<Key>) -> At {
+        At::new(self.bucket.target(key), mapping::reader::<T>())
+    }
+
     /// Returns the handle for the documents with this partition key.
     pub fn within(&self, partition_key: impl AsRef<[u8]>) -> Within<T> {
         Within::new(self.clone(), partition_key.as_ref())
@@ -357,7 +365,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
         DocumentEdit::new(self.bucket.target(key), Box::new(change), Ok)
     }
 
-    /// Returns the write of a failed save, edit or [batch](DocumentBatch), with its operation id
+    /// Returns the write of a failed save, edit, addition or
+    /// [batch](DocumentBatch), with its operation id
     /// and options. The change counts once, however often you resend it within 15 minutes. Returns
     /// `None` if the error came before the write, or if a write that several edits have shared was not
     /// applied. A new edit is safe then. The result of a resent batch has the context of the batch's lowest sort key.

@@ -36,6 +36,16 @@ impl Mismatch {
             .of_key(key)
     }
 
+    /// Returns the error of an addition to the target's field.
+    pub(crate) fn into_refusal(self, target: &KeyTarget) -> Error {
+        let KeyTarget { bucket, key, .. } = target;
+        let message = format!(
+            "nothing was added to `{}` of document {key} in bucket {bucket}: {self}",
+            dotted(&target.path)
+        );
+        Error::local(ErrorKind::BadRequest, message).caused_by(self)
+    }
+
     pub(crate) fn into_error_about(self, subject: &str, verb: &str) -> Error {
         let field = if self.path.is_empty() {
             String::new()

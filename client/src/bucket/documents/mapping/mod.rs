@@ -30,6 +30,7 @@
 
 mod additions;
 mod aliases;
+mod blind;
 mod changes;
 mod check;
 mod content;
@@ -51,6 +52,7 @@ mod tests;
 mod unstored;
 mod verify;
 
+pub(super) use blind::{addition, element};
 pub(super) use changes::Rules;
 pub(super) use check::{CANNOT_MERGE, problems};
 pub(super) use difference::Difference;
