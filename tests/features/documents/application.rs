@@ -191,7 +191,10 @@ async fn stale_save<F: Clone + Serialize + DeserializeOwned + 'static>(
     field: fn(Counter) -> F,
 ) -> anyhow::Result<Option<ErrorKind>> {
     let polls = client.documents::<BTreeMap<char, F>>("orders");
-    let poll = |name, count| BTreeMap::from([(name, field(Counter(count)))]);
+    let poll = |name, count| {
+        // An unchanged field shows a stale writer that the document is still the same.
+        BTreeMap::from([(name, field(Counter(count))), ('z', field(Counter(1)))])
+    };
     polls.replace("p", poll('a', 1)).await?;
     let read = || polls.get_or_default("p");
     let (mut first, mut second, mut other) = (read().await?, read().await?, read().await?);
@@ -203,7 +206,11 @@ async fn stale_save<F: Clone + Serialize + DeserializeOwned + 'static>(
     first.save().await?;
     let saved = second.save().await.err().map(|error| error.kind());
     let form = polls.save_changes("p", &shown, &poll('a', 2), context);
-    let submitted = form.await.err().map(|error| error.kind());
+    let submitted = form
+        .idempotency_key(std::any::type_name::<F>())
+        .await
+        .err()
+        .map(|error| error.kind());
     ensure!(
         saved == submitted,
         "{saved:?} for a save, {submitted:?} for a form"

@@ -38,13 +38,21 @@ async fn random_edits_by_two_versions_merge_as_the_manual_says() -> anyhow::Resu
     for seed in 0..20 {
         let (random, key) = (&mut Rng::with_seed(seed), &*seed.to_string());
         let mut history = History::default();
-        // The first save of each history creates the document.
+        bucket.documents::<Old>().edit(key, |_| ()).await?;
         let default = edit(
             &["name"],
             Kind::Register,
             Mutation::PutDefault(Vec::new().into()),
         );
         history.calls.push(Call::at(0, vec![default], None));
+        // A register that nobody assigns shows every save that the document is still the same.
+        let id = edit(
+            &["id"],
+            Kind::Register,
+            Mutation::Put(key.as_bytes().to_vec().into()),
+        );
+        history.calls.push(Call::at(0, vec![id], None));
+        bucket.map(key).register("id").set(key).w(3).await?;
         let mut unsaved = Vec::new();
         for time in 1..50 {
             if unsaved.is_empty() || random.bool() {
@@ -55,7 +63,8 @@ async fn random_edits_by_two_versions_merge_as_the_manual_says() -> anyhow::Resu
             match save.w(3).await {
                 Ok(_) => history.calls.push(Call::at(time, vec![meant], Some(view))),
                 Err(error) => ensure!(
-                    error.kind() == ErrorKind::NotCurrent && meant.mutation == Mutation::Delete,
+                    error.kind() == ErrorKind::NotCurrent
+                        && matches!(meant.mutation, Mutation::Delete | Mutation::Increment(_)),
                     "{error}"
                 ),
             }

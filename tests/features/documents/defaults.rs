@@ -113,6 +113,8 @@ struct Model<'a> {
     key: String,
     time: u64,
     intents: Vec<Intent>,
+    /// The time of the last delete of the document.
+    deleted_at: u64,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -162,6 +164,7 @@ async fn run(bucket: &Bucket, number: u64, history: &str) -> anyhow::Result<()> 
         key: number.to_string(),
         time: 100,
         intents: Vec::new(),
+        deleted_at: 0,
     };
     let (old, new) = (bucket.documents::<Old>(), bucket.documents::<New>());
     let text = format!("read; {history}").replace("bob", "members.bob");
@@ -260,7 +263,7 @@ impl Model<'_> {
         };
         match result {
             Err(error)
-                if (call == "delete" || has_lost_entry)
+                if (call == "delete" || has_lost_entry || self.deleted_at >= read_at)
                     && error.kind() == ErrorKind::NotCurrent =>
             {
                 return Ok(());
@@ -272,6 +275,7 @@ impl Model<'_> {
         let stored = registers(&self.stored().await?, "");
         let mut touched = Vec::new();
         if call == "delete" {
+            self.deleted_at = self.time;
             self.intents.retain(|intent| intent.time >= read_at);
             touched.push(String::new());
         } else if call == "nick_only" {

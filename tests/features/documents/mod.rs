@@ -10,6 +10,7 @@ mod groups;
 mod limits;
 mod races;
 mod restarts;
+mod saves;
 mod serial;
 mod spellings;
 #[path = "../../../client/examples/tower_sessions/store.rs"]

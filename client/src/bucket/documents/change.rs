@@ -139,15 +139,14 @@ impl Change {
         fewer.map(|fewer| self.edits = fewer).is_some()
     }
 
-    /// Replaces the requirement that nodes of 0.7.0 do not know by a stricter one. Returns whether
-    /// the change has that requirement.
-    pub(super) fn make_exact(&mut self) -> bool {
-        let is_new = |it: &Requirement| matches!(it, Requirement::AsRead(_));
-        let has_new = self.requirements.iter().any(is_new);
-        if has_new {
+    /// Replaces the requirements that nodes of 0.7.0 do not know. Returns whether there were any.
+    pub(super) fn suit_older_node(&mut self) -> bool {
+        let count = self.requirements.len();
+        if (self.requirements.iter()).any(|it| matches!(it, Requirement::AsRead(_))) {
             *self = self.clone().only_if_unchanged();
         }
-        has_new
+        (self.requirements).retain(|it| *it != Requirement::SeenRegister);
+        self.requirements.len() < count
     }
 
     /// `expiry` sets the time to live of a document that stays.

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
 
 use super::change::{Change, checked_edits};
-use super::mapping::{Difference, Mismatch, Reading, encode, read, reader};
+use super::mapping::{Difference, Mismatch, Reading, encode, has_register, read, reader};
 use super::save::Save;
 use crate::answers::{Found, MapState, ReadAnswer};
 use crate::context::Context;
@@ -50,6 +50,7 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
     pub(super) fn into_saved_change(self) -> Result<Change, Error> {
         // The changed fields alone would be a document that nobody has written.
         let must_exist = self.exists();
+        let has_read_register = has_register(self.stored.value());
         let (target, context) = (&self.target, self.context().clone());
         let difference = Difference {
             after: encode(&self.value).map_err(|it| it.into_error(target, "saved"))?,
@@ -62,6 +63,8 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
         let mut change = Change::of_difference(&target.key, edits, Arc::new(difference), &context);
         change.require(guards);
         change.require(must_exist.then_some(Requirement::Exists));
+        // After `Exists`, which names the cause better if the document is gone.
+        change.require(has_read_register.then_some(Requirement::SeenRegister));
         Ok(change)
     }
 

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use super::change::Change;
-use super::mapping::{Difference, check_size};
+use super::mapping::{Counters, Difference, check_size};
 use super::save::Save;
 use crate::answers::{ReadAnswer, Written};
 use crate::clock::Deadline;
@@ -38,8 +38,10 @@ impl Form<'_> {
     ) -> Result<Written, Error> {
         let read = Query::of_document(self.target, ReadAnswer::map);
         let current = read.timeout(self.deadline.left()).await?;
+        // Without an id, only its counters can tell that a form is sent for the second time.
+        let counters = (self.options.operation).map_or(Counters::Changed, |_| Counters::Zeroed);
         let fitted = difference
-            .fit_form(edits.clone(), current.value())
+            .fit_form(edits.clone(), current.value(), counters)
             .map_err(|mismatch| mismatch.into_error(self.target, "read"))?;
         let stored_edits = fitted.respelled.as_ref().unwrap_or(&fitted.edits);
         let too_large = check_size(self.target, current.value(), stored_edits).err();

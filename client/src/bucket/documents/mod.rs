@@ -307,13 +307,12 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     /// as changed.
     ///
     /// With an [idempotency key](DocumentWrite::idempotency_key), a form that is submitted twice
-    /// counts once. A [`List`](crate::field::List) takes only pushes. A missing document is
-    /// [`NotFound`](crate::ErrorKind::NotFound), as for [`update`](Self::update).
+    /// counts once. Without one, the counters that it changes must still be as shown. Otherwise a
+    /// form fails where a [`Save`] would. A [`List`](crate::field::List) takes only pushes.
     ///
     /// The second submission of a form succeeds even if the document has been deleted since, and
     /// fails with [`BadOperation`](crate::ErrorKind::BadOperation) if its contents differ. If a
-    /// form removes the last stored field of an entry in a map, the entry disappears. Do not reuse
-    /// the key of a deleted document, because an old form would change the new document.
+    /// form removes the last stored field of an entry in a map, the entry disappears.
     pub fn save_changes(
         &self,
         key: impl Into<Key>,

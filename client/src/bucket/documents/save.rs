@@ -23,11 +23,16 @@ use wire::{Edit, Expiry, FailureCode, Key, Outcome};
 /// [`update`](super::Documents::update).
 ///
 /// A save fails with [`NotFound`](crate::ErrorKind::NotFound) if the document was deleted or has
-/// expired since the read. It fails with [`NotCurrent`](crate::ErrorKind::NotCurrent) if it removes
-/// a counter that has changed, writes to a struct that another writer has removed from a map or an
-/// `Option`, or overwrites a changed register that holds a merging type, such as a `Vec<Counter>`.
-/// Read the document again then. A time to live needs a bucket with
-/// [`key_expiry`](crate::NewBucket::key_expiry).
+/// expired since the read. It fails with [`NotCurrent`](crate::ErrorKind::NotCurrent) where a merge
+/// would give a document that nobody has meant. Read the document again then:
+///
+/// - All registers that were read have been overwritten or removed, as when the document was
+///   deleted and created again.
+/// - The save removes a counter that has changed, or takes one to zero that is nearer to zero now.
+/// - The save writes to an entry with registers that another writer has removed.
+/// - The save overwrites a changed register that holds a merging type, such as a `Vec<Counter>`.
+///
+/// A time to live needs a bucket with [`key_expiry`](crate::NewBucket::key_expiry).
 #[must_use = "nothing is saved until this is awaited"]
 pub struct Save {
     target: KeyTarget,
@@ -147,7 +152,7 @@ impl Save {
             return false;
         }
         let adapt = match error.kind() {
-            _ if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => Change::make_exact,
+            _ if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => Change::suit_older_node,
             ErrorKind::TooLarge | ErrorKind::BadRequest => Change::drop_defaults,
             _ => return false,
         };

@@ -11,7 +11,7 @@ use super::changes::{Comparison, Rules};
 use super::defaults::missing_defaults;
 use super::edit_list::EditList;
 use super::encode::{Field, Fields, Leaf, field_at};
-use super::guards::{hash_at, present, unchanged};
+use super::guards::{Counters, hash_at, present, unchanged};
 use super::members::keep_unknown_members;
 use super::mismatch::Mismatch;
 use super::reading::{Reader, Reading};
@@ -126,6 +126,7 @@ impl Difference {
         &self,
         mut edits: Vec<Edit>,
         current: &MapState,
+        counters: Counters,
     ) -> Result<FittedForm, Mismatch> {
         let reading = (self.read)(current)?;
         for edit in &mut edits {
@@ -157,6 +158,10 @@ impl Difference {
                 .collect()
         });
         let mut guards = Vec::from_iter(guards);
+        guards.extend(self.guards_of_counters(&edits, (current, &reading), counters));
+        if self.has_shown_stored_register(&self.before.fields, &Path::new()) {
+            guards.push(Requirement::SeenRegister);
+        }
         let entries = self.written_entries(&edits);
         let is_gone = |entry: &&Path| field_at(&reading.fields, entry).is_none();
         if let Some(gone) = entries.iter().find(is_gone) {

@@ -7,21 +7,87 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use super::Path;
+use super::additions::count_at;
 use super::difference::Difference;
 use super::encode::{Field, Fields, Leaf, Presence, field_at};
 use super::reading::Reading;
 use crate::answers::{FieldState, MapState};
 use wire::{Edit, Kind, Mutation, Requirement, hash_of_value, no_change};
 
+/// Which counters a write guards.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Counters {
+    /// Those that it takes to zero.
+    Zeroed,
+    /// All that it changes.
+    Changed,
+}
+
 impl Difference {
     /// Returns the guards of a save, in which the later assignment wins. But that must not
     /// overwrite a concurrent increment, so the registers around counters must be as they were
-    /// read. Nor may a save revive an entry.
+    /// read. Nor may a save revive an entry, or take a counter below the zero that it wants.
     pub(crate) fn guards_of_save(&self, edits: &[Edit]) -> Vec<Requirement> {
         self.assigned(edits, Leaf::needs_guard)
             .flat_map(|path| unchanged(&self.stored, &self.before, &path))
             .chain(self.guards_of_entries(edits))
+            .chain(self.guards_of_counters(edits, (&self.stored, &self.before), Counters::Zeroed))
             .collect()
+    }
+
+    /// Returns the guards of the counters that these edits change. `now` is the document as it was
+    /// read last, which for a form is later than its difference.
+    pub(super) fn guards_of_counters(
+        &self,
+        edits: &[Edit],
+        (now, reading): (&MapState, &Reading),
+        guarded: Counters,
+    ) -> Vec<Requirement> {
+        let mut guards = Vec::new();
+        for edit in edits {
+            let Mutation::Increment(amount @ (..=-1 | 1..)) = edit.mutation else {
+                continue;
+            };
+            let shown = self.before.names.spellings.shown_path(&edit.path);
+            if guarded == Counters::Zeroed && count_at(&self.after, &shown) != 0 {
+                continue;
+            }
+            // A counter that is taken to zero may have grown, so a reset passes beside increments.
+            let allowed = |count| match guarded {
+                Counters::Changed => count..=count,
+                Counters::Zeroed if amount < 0 => count..=i64::MAX,
+                Counters::Zeroed => i64::MIN..=count,
+            };
+            let (then, since) = (&self.before.fields, &reading.fields);
+            if !allowed(count_at(then, &shown)).contains(&count_at(since, &shown)) {
+                return vec![never_met()];
+            }
+            guards.extend(reading.names.aliases.paths(&shown).into_iter().map(|path| {
+                let count = counter_at(now, &path);
+                Requirement::Counter(path, allowed(count))
+            }));
+        }
+        guards
+    }
+
+    /// Returns whether the struct that a form has shown had a stored register. A register that
+    /// shows its default, or may have been generated, proves nothing.
+    pub(super) fn has_shown_stored_register(&self, fields: &Fields, parent: &Path) -> bool {
+        let blank = || (self.read)(&MapState::with_empty_map(parent)).ok();
+        let Some((blank, again)) = blank().zip(blank()) else {
+            return false;
+        };
+        fields.iter().any(|(name, field)| {
+            let path = [&parent[..], &[name.clone().into()]].concat();
+            let default = field_at(&blank.fields, &path);
+            match field {
+                Field::Map(inner, _) => self.has_shown_stored_register(inner, &path),
+                Field::Register(_) => {
+                    default != Some(field) && default == field_at(&again.fields, &path)
+                }
+                _ => false,
+            }
+        })
     }
 
     /// Returns whether a node refuses the save of these edits while the document is as `now`: a
@@ -30,6 +96,7 @@ impl Difference {
         let fails = |guard: &Requirement| match guard {
             Requirement::Register(path, hash) => hash_at(now, path) != *hash,
             Requirement::Present(path) => now.at(path, Kind::Map).is_none(),
+            Requirement::Counter(path, allowed) => !allowed.contains(&counter_at(now, path)),
             _ => false,
         };
         let removes_changed_counter = |edit: &Edit| {
@@ -43,9 +110,9 @@ impl Difference {
         entries.filter_map(|entry| present(&self.stored, &self.before, &entry))
     }
 
-    /// Returns the shown paths of the entries that were read and are written to, and that have
-    /// registers with defaults. After a concurrent removal, such an entry would return with values
-    /// that nobody has written. Other entries, such as counters and sets, merge with a removal.
+    /// Returns the shown paths of the entries that were read and are written to, and that had
+    /// stored registers. After a concurrent removal, such an entry would return without their
+    /// values. Other entries, such as counters and sets, merge with a removal.
     pub(super) fn written_entries(&self, edits: &[Edit]) -> BTreeSet<Path> {
         let mut entries = BTreeSet::new();
         for edit in edits {
@@ -60,11 +127,9 @@ impl Difference {
             });
             entries.extend(written.map(<[_]>::to_vec));
         }
+        let read = self.before.renamed_or(&self.stored);
         entries.retain(|entry| {
-            (self.read)(&MapState::with_empty_map(entry)).is_ok_and(|blank| {
-                let defaults = field_at(&blank.fields, entry).and_then(Field::as_map);
-                defaults.is_some_and(has_register)
-            })
+            matches!(read.at(entry, Kind::Map), Some(FieldState::Map(map)) if has_register(map))
         });
         entries
     }
@@ -82,9 +147,19 @@ pub(crate) fn never_met() -> Requirement {
     Requirement::Counter(no_change(b"").path, RangeInclusive::new(1, 0))
 }
 
-fn has_register(fields: &Fields) -> bool {
-    let is_register = |field: &Field| matches!(field, Field::Register(_));
-    (fields.values()).any(|field| is_register(field) || field.as_map().is_some_and(has_register))
+/// Returns whether a map has a register at any depth.
+pub(crate) fn has_register(map: &MapState) -> bool {
+    map.iter().any(|(_, _, state)| match state {
+        FieldState::Map(inner) => has_register(inner),
+        other => matches!(other, FieldState::Register(_)),
+    })
+}
+
+fn counter_at(map: &MapState, path: &Path) -> i64 {
+    match map.at(path, Kind::Counter) {
+        Some(FieldState::Counter(count)) => *count,
+        _ => 0,
+    }
 }
 
 /// Returns the requirements that a register is as in `stored`, under all of its names.

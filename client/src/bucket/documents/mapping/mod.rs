@@ -57,7 +57,7 @@ pub(super) use changes::Rules;
 pub(super) use check::{CANNOT_MERGE, problems};
 pub(super) use difference::Difference;
 pub(super) use encode::{Fields, encode};
-pub(super) use guards::never_met;
+pub(super) use guards::{Counters, has_register, never_met};
 pub(super) use mismatch::{Mismatch, dotted};
 pub(super) use reading::{Reader, Reading, decode, read, reader};
 pub(super) use replacement::replacement;
