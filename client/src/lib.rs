@@ -244,13 +244,13 @@ pub use answers::{
     Batched, Conflict, Count, FieldState, Found, Gap, Items, ListItem, MapEntry, MapState, Members,
     Position, Read, Written,
 };
-#[doc(hidden)]
-pub use bucket::Contents;
 pub use bucket::documents::partition::live::{LivePage, Newest, PageChange};
 pub use bucket::documents::{
     Addition, At, Document, DocumentBatch, DocumentEdit, DocumentWrite, Documents, Find, Ignorable,
     Listing, Replace, Save, Within, check_document_size,
 };
+#[doc(hidden)]
+pub use bucket::documents::{FindSource, ListingSource};
 pub use bucket::range_delete::{RangeDelete, RangeDeleted};
 pub use bucket::strong::{
     DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongUpdate, StrongWritten,
@@ -264,6 +264,8 @@ pub use bucket::{
     BoundedCounter, Bucket, Counter, Extreme, Flag, GrowSet, Keys, List, Map, Register, Session,
     Set, Sketch, Value,
 };
+#[doc(hidden)]
+pub use bucket::{Contents, KeySource};
 pub use bytes::Bytes;
 pub use call::Profile;
 pub use client::{
@@ -277,9 +279,11 @@ pub use notice::{DocumentProblem, Notice};
 pub use observer::{Observation, Observer, OperationEnd};
 pub use operations::{
     Adding, Batch, BatchEdits, BatchItem, Bulk, BulkReport, CounterEdits, Elements, Entry,
-    FlagEdits, Length, ListEdits, MapEdits, MultiGet, MultiGetItem, NumberEdits, Plain, Query,
-    RegisterEdits, Scan, SetEdits, SketchEdits, Update, Updated, ValueEdits, Write,
+    FlagEdits, Length, ListEdits, MapEdits, MultiGet, MultiGetItem, NumberEdits, Pager, Plain,
+    Query, RegisterEdits, Scan, SetEdits, SketchEdits, Update, Updated, ValueEdits, Write,
 };
+#[doc(hidden)]
+pub use operations::{Demand, Paging, ScanSource, Source};
 #[doc(hidden)]
 pub use outer_retries::OuterRetries;
 pub use routing::{ClusterMap, NodeInfo};

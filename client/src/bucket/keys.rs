@@ -3,11 +3,14 @@
 //! ```text
 //!   position in a cursor   u32 partition | 1 or 0: is there a cursor of the node | that cursor
 //! ```
+//!
+//! That position is the start of a node's page. Within a page, "." and the last key follow the
+//! cursor, as hexadecimal MessagePack. They say how much of the page to skip.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use futures_util::stream::{self, BoxStream};
+use data_encoding::HEXLOWER;
 use serde_bytes::ByteBuf;
 
 use super::strong;
@@ -15,15 +18,14 @@ use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, cursor};
-use crate::operations::read_options;
+use crate::operations::{Demand, Pager, Paging, Source, paging_in};
 use ring::NodeId;
 use wire::{
     Bucket, EntriesRequest, EntriesResponse, EntryForm, Held, Key, KeysRequest, Kind, ListedKey,
     Outcome, Request, Response, validate_bucket_name,
 };
 
-/// The keys of a bucket, page by page, in no particular order. Call [`try_next`](Keys::try_next)
-/// until it returns `None`.
+/// A [`Pager`] over the keys of a bucket, in no particular order.
 ///
 /// ```no_run
 /// # async fn run(users: starling::Bucket) -> Result<(), starling::Error> {
@@ -34,28 +36,26 @@ use wire::{
 /// # Ok(())
 /// # }
 /// ```
-///
-/// The list is not a snapshot. Keys that exist the whole time are listed; keys that are created or
-/// removed meanwhile may be missing. If a page cannot be read, `try_next` returns an error and the
-/// next call requests the same page again, so a list that reaches its end is complete.
+pub type Keys = Pager<KeySource>;
+
+/// The source of [`Keys`].
 #[derive(Debug)]
-#[must_use = "nothing is read until `try_next` is called"]
-pub struct Keys {
-    target: KeyTarget,
-    r: Option<u8>,
-    timeout: Option<Duration>,
+pub struct KeySource {
+    pub(super) paging: Paging,
     pause: Duration,
-    resume: Option<String>,
     /// How many partitions the ring had at the start.
     partitions: u32,
-    buffer: VecDeque<ListedKey>,
-    /// The node that has sent the current page.
-    node: NodeId,
+    /// The last key of each page has the position behind that page.
+    buffer: VecDeque<(ListedKey, Option<ListPosition>)>,
+    /// The node that has sent the last page.
+    pub(super) node: NodeId,
     /// `None` if only the keys are requested.
     wanted: Option<WantedContents>,
-    /// Where the current page starts.
+    /// Where the page of the next key starts.
     page_start: ListPosition,
-    /// Where the next page starts.
+    /// The last key that was returned since that position.
+    last: Option<Key>,
+    /// Where the first page starts that was not fetched.
     next_page: ListPosition,
     has_paged: bool,
     /// Whether to list the leases of a strong bucket instead of the keys.
@@ -83,64 +83,50 @@ struct ListPosition {
 
 impl Keys {
     pub(super) fn new(target: KeyTarget) -> Self {
-        let (r, partitions) = {
-            let client = &target.client;
-            let map = client.map();
-            (
-                client.profile().default_r(),
-                if map.is_placeholder() {
-                    NOT_CONNECTED
-                } else {
-                    map.partitions()
-                },
-            )
+        let map = target.client.map();
+        let partitions = match map.is_placeholder() {
+            true => NOT_CONNECTED,
+            false => map.partitions(),
         };
-        Self {
-            target,
-            r,
-            timeout: None,
+        let source = KeySource {
+            paging: Paging::new(target, DEFAULT_PAGE),
             pause: Duration::ZERO,
-            resume: None,
             partitions,
             buffer: VecDeque::new(),
             node: NodeId(0),
             wanted: None,
             page_start: ListPosition::default(),
+            last: None,
             next_page: ListPosition::default(),
             has_paged: false,
             lists_leases: false,
             first: 0,
             end: partitions,
-        }
+        };
+        Self { source }
     }
 
     /// Returns a list of the keys of a strong bucket.
     pub(super) fn of_strong(target: KeyTarget) -> Self {
-        Self {
-            r: None,
-            ..Self::new(target)
-        }
+        let mut keys = Self::new(target);
+        keys.source.paging.r = None;
+        keys
     }
 
     /// Returns a list of its leases.
     pub(super) fn of_leases(target: KeyTarget) -> Self {
-        Self {
-            lists_leases: true,
-            ..Self::of_strong(target)
-        }
+        let mut leases = Self::of_strong(target);
+        leases.source.lists_leases = true;
+        leases
     }
-
-    read_options!(target.scope);
 
     /// Lists only the keys in one [partition](crate::ClusterMap::partitions) of the ring, so that
     /// several can be listed at a time.
     pub fn partition(mut self, partition: u32) -> Self {
-        self.page_start = ListPosition {
-            partition,
-            cursor: None,
-        };
-        self.first = partition;
-        self.end = self.partitions.min(partition.saturating_add(1));
+        let source = &mut self.source;
+        source.move_to(partition, None);
+        source.first = partition;
+        source.end = source.partitions.min(partition.saturating_add(1));
         self
     }
 
@@ -148,13 +134,11 @@ impl Keys {
     /// one. Within a partition, keys are listed in the order of their tokens.
     #[doc(hidden)]
     pub fn starting_at(mut self, token: u64) -> Self {
-        let n = self
-            .target
-            .client
-            .map()
-            .bucket(&self.target.bucket)
-            .map(|bucket| bucket.n);
-        self.page_start.cursor = n.map(|n| [&[n][..], &token.to_be_bytes()].concat().into());
+        let KeyTarget { client, bucket, .. } = &self.source.paging.target;
+        let n = client.map().bucket(bucket).map(|bucket| bucket.n);
+        let cursor = n.map(|n| [&[n][..], &token.to_be_bytes()].concat().into());
+        self.source
+            .move_to(self.source.page_start.partition, cursor);
         self
     }
 
@@ -162,77 +146,39 @@ impl Keys {
     /// at most `limit` keys. Large and strong keys remain [`Held::Unread`].
     #[doc(hidden)]
     pub fn with_contents(mut self, kind: Kind, form: EntryForm, limit: u32) -> Self {
-        self.wanted = Some(WantedContents { kind, form, limit });
+        self.source.want_contents(kind, form, limit);
         self
     }
 
     /// Waits this long before each page except the first, to limit the load on the cluster.
     pub fn pause(mut self, pause: Duration) -> Self {
-        self.pause = pause;
+        self.source.pause = pause;
         self
-    }
-
-    /// Continues a list of the same bucket from its [`cursor`](Keys::cursor). An invalid cursor is
-    /// reported by the first [`try_next`](Keys::try_next).
-    pub fn resume(mut self, cursor: &str) -> Self {
-        self.resume = Some(cursor.to_owned());
-        self
-    }
-
-    /// Returns the position as text; `None` at the end. A list that continues from it repeats the
-    /// keys of the current page and omits none.
-    pub fn cursor(&self) -> Option<String> {
-        if let Some(cursor) = &self.resume {
-            return Some(cursor.clone());
-        }
-        let ListPosition { partition, cursor } = &self.page_start;
-        if *partition >= self.end {
-            return None;
-        }
-        let mut position = partition.to_be_bytes().to_vec();
-        position.push(u8::from(cursor.is_some()));
-        position.extend(cursor.iter().flat_map(|cursor| cursor.iter()));
-        Some(cursor::encode(self.binding(), position))
-    }
-
-    /// Returns whether all keys of the pages read so far were returned. A list that continues from
-    /// here then repeats none of them.
-    #[doc(hidden)]
-    pub fn is_between_pages(&self) -> bool {
-        self.buffer.is_empty()
     }
 
     /// Returns how many partitions of the ring are finished, and how many there are.
     pub fn progress(&self) -> (u32, u32) {
-        (self.page_start.partition, self.partitions)
+        (self.source.page_start.partition, self.source.partitions)
     }
 
-    /// Returns the next key, or `None` after the last one. If the future is dropped before it is
-    /// ready, no key is lost.
+    /// Returns the next page. Only the last page is shorter than the
+    /// [page size](Self::page_size), and it may be empty.
     ///
     /// # Errors
-    /// As for a read. After an error the next call requests the same page again.
-    pub async fn try_next(&mut self) -> Result<Option<Key>, Error> {
-        Ok(self.try_next_entry().await?.map(|entry| entry.key))
+    /// As for a read. The next call continues with the same page.
+    pub async fn next_page(&mut self) -> Result<Vec<Key>, Error> {
+        self.take_page().await?.into_iter().collect()
     }
 
-    /// Returns the remaining keys of the next page that has any, or `None` after the last page.
+    /// Returns the remaining keys of a node's next page that has any, or `None` after the last page.
     ///
     /// # Errors
     /// As for [`try_next`](Keys::try_next).
     #[doc(hidden)]
     pub async fn next_entries(&mut self) -> Result<Option<Vec<ListedKey>>, Error> {
-        let Some(first) = self.try_next_entry().await? else {
-            return Ok(None);
-        };
-        self.page_start = self.next_page.clone();
-        let rest = self.buffer.drain(..);
-        Ok(Some(std::iter::once(first).chain(rest).collect()))
-    }
-
-    /// Returns the node that has sent the last key.
-    pub(super) fn node(&self) -> NodeId {
-        self.node
+        self.source.fill(Demand::One).await?;
+        let entries = Vec::from_iter(std::iter::from_fn(|| self.source.pop_entry()));
+        Ok((!entries.is_empty()).then_some(entries))
     }
 
     /// Works like [`try_next`](Keys::try_next), and adds the [contents](Keys::with_contents).
@@ -241,79 +187,125 @@ impl Keys {
     /// As for [`try_next`](Keys::try_next).
     #[doc(hidden)]
     pub async fn try_next_entry(&mut self) -> Result<Option<ListedKey>, Error> {
+        self.source.fill(Demand::One).await?;
+        Ok(self.source.pop_entry())
+    }
+}
+
+impl Source for KeySource {
+    type Item = Key;
+
+    paging_in!(paging);
+
+    async fn fill(&mut self, demand: Demand) -> Result<(), Error> {
         if self.partitions == NOT_CONNECTED {
-            self.target
-                .client
-                .wait_until_connected(self.timeout)
-                .await?;
-            self.partitions = self.target.client.map().partitions();
+            let client = &self.paging.target.client;
+            client.wait_until_connected(self.paging.timeout).await?;
+            self.partitions = client.map().partitions();
             self.end = self.end.min(self.partitions);
         }
         self.apply_cursor()?;
-        loop {
-            if let Some(key) = self.buffer.pop_front() {
-                if self.buffer.is_empty() {
-                    self.page_start = self.next_page.clone();
-                }
-                return Ok(Some(key));
-            }
-            if self.page_start.partition >= self.end {
-                return Ok(None);
-            }
+        let wanted = match demand {
+            Demand::One => 1,
+            // One more key tells whether this page is the last.
+            Demand::Page(entries) => entries + 1,
+        };
+        while self.buffer.len() < wanted && self.next_page.partition < self.end {
             self.fetch().await?;
-            if self.buffer.is_empty() {
-                self.page_start = self.next_page.clone();
-            }
         }
+        Ok(())
     }
 
-    /// Collects all remaining keys in memory.
-    ///
-    /// # Errors
-    /// As for [`try_next`](Keys::try_next). The keys read before the error are lost.
-    pub async fn collect(mut self) -> Result<Vec<Key>, Error> {
-        let mut all = Vec::new();
-        while let Some(key) = self.try_next().await? {
-            all.push(key);
+    fn pop(&mut self) -> Option<Result<Key, Error>> {
+        self.pop_entry().map(|entry| Ok(entry.key))
+    }
+
+    fn cursor(&self) -> Option<String> {
+        let ListPosition { partition, cursor } = &self.page_start;
+        if *partition >= self.end {
+            return None;
         }
-        Ok(all)
+        let mut position = partition.to_be_bytes().to_vec();
+        position.push(u8::from(cursor.is_some()));
+        position.extend(cursor.iter().flat_map(|cursor| cursor.iter()));
+        let mut text = cursor::encode(self.binding(), position);
+        if let Some(last) = &self.last {
+            text.push('.');
+            HEXLOWER.encode_append(&wire::encode_own(last), &mut text);
+        }
+        Some(text)
+    }
+}
+
+impl KeySource {
+    pub(super) fn want_contents(&mut self, kind: Kind, form: EntryForm, limit: u32) {
+        self.wanted = Some(WantedContents { kind, form, limit });
+    }
+
+    pub(super) fn pop_entry(&mut self) -> Option<ListedKey> {
+        let (entry, page_end) = self.buffer.pop_front()?;
+        match page_end {
+            Some(position) => (self.page_start, self.last) = (position, None),
+            None => self.last = Some(entry.key.clone()),
+        }
+        Some(entry)
+    }
+
+    fn move_to(&mut self, partition: u32, cursor: Option<ByteBuf>) {
+        self.page_start = ListPosition { partition, cursor };
+        self.next_page = self.page_start.clone();
+        self.buffer.clear();
     }
 
     async fn fetch(&mut self) -> Result<(), Error> {
-        validate_bucket_name(&self.target.bucket)?;
-        if self.target.client.map().partitions() != self.partitions {
+        validate_bucket_name(&self.paging.target.bucket)?;
+        if self.paging.target.client.map().partitions() != self.partitions {
             return Err(Error::local(ErrorKind::BadRequest, RING_CHANGED));
         }
         if self.has_paged && !self.pause.is_zero() {
             tokio::time::sleep(self.pause).await;
         }
         let request = KeysRequest {
-            bucket: self.target.bucket.clone(),
-            ring_partition: self.page_start.partition,
-            cursor: self.page_start.cursor.clone(),
-            r: self.r,
-            scope: self.target.scope,
+            bucket: self.paging.target.bucket.clone(),
+            ring_partition: self.next_page.partition,
+            cursor: self.next_page.cursor.clone(),
+            r: self.paging.r,
+            scope: self.paging.target.scope,
             timeout_ms: 0,
         };
-        let client = &self.target.client;
+        let client = &self.paging.target.client;
         let is_strong = (client.map().bucket(&request.bucket)).is_some_and(Bucket::is_strong);
         let page = match self.wanted.filter(|_| !is_strong) {
             Some(wanted) => self.fetch_entries(request, wanted).await?,
             None => self.fetch_keys(request).await?,
         };
-        self.buffer = page.entries.into();
         self.has_paged = true;
-        self.next_page = match page.next {
-            Some(cursor) => ListPosition {
-                partition: self.page_start.partition,
-                cursor: Some(cursor),
-            },
-            None => ListPosition {
-                partition: self.page_start.partition.saturating_add(1),
-                cursor: None,
-            },
+        self.next_page = ListPosition {
+            partition: (self.next_page.partition).saturating_add(page.next.is_none().into()),
+            cursor: page.next,
         };
+        let returned = self.count_returned(&page.entries);
+        let entries = page.entries.into_iter().skip(returned);
+        self.buffer.extend(entries.map(|entry| (entry, None)));
+        match self.buffer.back_mut() {
+            Some((_, page_end)) => *page_end = Some(self.next_page.clone()),
+            None => self.page_start = self.next_page.clone(),
+        }
         Ok(())
+    }
+
+    /// Returns how many of a page's first keys were returned before the cursor that was resumed.
+    fn count_returned(&self, page: &[ListedKey]) -> usize {
+        let Some(last) = self.last.as_ref().filter(|_| self.buffer.is_empty()) else {
+            return 0;
+        };
+        // That key may have been deleted since.
+        let found = page.iter().position(|entry| entry.key == *last);
+        let map = self.paging.target.client.map();
+        let token = |key: &Key| map.token(&self.paging.target.bucket, key);
+        let is_returned =
+            |entry: &&ListedKey| (token(&entry.key), &entry.key) < (token(last), last);
+        found.map_or_else(|| page.iter().take_while(is_returned).count(), |at| at + 1)
     }
 
     async fn fetch_entries(
@@ -327,8 +319,8 @@ impl Keys {
             form,
             limit,
         });
-        let options = CallOptions::read(Route::Owners, self.timeout);
-        let reply = self.target.call(options, request).await?;
+        let options = CallOptions::read(Route::Owners, self.paging.timeout);
+        let reply = self.paging.target.call(options, request).await?;
         let Response::Entries(page) = reply.response else {
             return Err(Error::unexpected(reply.node, Outcome::NotApplied));
         };
@@ -342,13 +334,17 @@ impl Keys {
             true => Request::Leases(keys),
             false => Request::Keys(keys),
         };
-        let options = CallOptions::read(Route::Owners, self.timeout);
-        let reply = self.target.call(options, request).await?;
+        let options = CallOptions::read(Route::Owners, self.paging.timeout);
+        let reply = self.paging.target.call(options, request).await?;
         let Response::Keys(response) = reply.response else {
             return Err(Error::unexpected(reply.node, Outcome::NotApplied));
         };
-        let confirmed =
-            strong::confirmed(&self.target, response.keys, self.lists_leases, self.timeout);
+        let confirmed = strong::confirmed(
+            &self.paging.target,
+            response.keys,
+            self.lists_leases,
+            self.paging.timeout,
+        );
         let unread = |key| ListedKey {
             key,
             held: Held::Unread,
@@ -360,43 +356,42 @@ impl Keys {
     }
 
     fn apply_cursor(&mut self) -> Result<(), Error> {
-        let Some(cursor) = &self.resume else {
+        let Some(text) = &self.paging.resumed else {
             return Ok(());
         };
-        let position = cursor::decode(cursor, self.binding())?;
+        let (of_page, last) = match text.split_once('.') {
+            Some((of_page, last)) => {
+                let last = HEXLOWER.decode(last.as_bytes()).ok();
+                let last = last.and_then(|bytes| rmp_serde::from_slice(&bytes).ok());
+                (of_page, Some(last.ok_or_else(cursor::damaged)?))
+            }
+            None => (&text[..], None),
+        };
+        let position = cursor::decode(of_page, self.binding())?;
         let Some((&[p0, p1, p2, p3, has_cursor], cursor)) = position.split_first_chunk() else {
             return Err(cursor::damaged());
         };
-        let resumed = ListPosition {
-            partition: u32::from_be_bytes([p0, p1, p2, p3]),
-            cursor: (has_cursor != 0).then(|| ByteBuf::from(cursor)),
-        };
-        // A cursor does not lead before the chosen partition.
-        self.page_start = match resumed.partition < self.first {
-            true => ListPosition {
-                partition: self.first,
-                cursor: None,
-            },
-            false => resumed,
-        };
-        self.resume = None;
+        match u32::from_be_bytes([p0, p1, p2, p3]) {
+            // A cursor does not lead before the chosen partition.
+            partition if partition < self.first => self.move_to(self.first, None),
+            partition => self.move_to(partition, (has_cursor != 0).then(|| cursor.to_vec().into())),
+        }
+        (self.last, self.paging.resumed) = (last, None);
         Ok(())
     }
 
     fn binding(&self) -> u64 {
         let partitions = self.partitions.to_be_bytes();
-        hash(CURSORS, &self.target.bucket, &Key::new("", ""), &partitions)
-    }
-
-    /// Returns the keys as a [`Stream`](futures_util::Stream), which ends after an error. Use
-    /// [`try_next`](Keys::try_next) to continue after one.
-    pub fn stream(self) -> BoxStream<'static, Result<Key, Error>> {
-        Box::pin(stream::try_unfold(self, async |mut keys| {
-            Ok(keys.try_next().await?.map(|key| (key, keys)))
-        }))
+        hash(
+            CURSORS,
+            &self.paging.target.bucket,
+            &Key::new("", ""),
+            &partitions,
+        )
     }
 }
 
+const DEFAULT_PAGE: u32 = 1_000;
 /// The hash domain of these cursors. Contexts, operations and scans have others.
 const CURSORS: u128 = 5;
 const RING_CHANGED: &str =

@@ -20,7 +20,7 @@ pub(crate) mod watch;
 
 pub use contents::Contents;
 pub use handle::Bucket;
-pub use keys::Keys;
+pub use keys::{KeySource, Keys};
 pub use kinds::{BoundedCounter, Counter, Extreme, Flag, Register, Sketch, Value};
 pub use list::List;
 pub use map::Map;

@@ -130,14 +130,8 @@ impl Surveyor<'_> {
 
     async fn first_keys(&self, partition: u32, count: usize) -> Result<Vec<Key>, Error> {
         let listing = self.bucket.keys().partition(partition);
-        let mut listing = listing.r(self.r).timeout(self.timeout);
-        let mut keys = Vec::new();
-        while keys.len() < count
-            && let Some(key) = listing.try_next().await?
-        {
-            keys.push(key);
-        }
-        Ok(keys)
+        let listing = listing.r(self.r).timeout(self.timeout);
+        listing.limit(count).collect().await
     }
 }
 

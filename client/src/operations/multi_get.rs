@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{BoxStream, unfold};
 
 use super::options::read_options;
 use super::read::Query;
@@ -149,6 +150,16 @@ impl<T: 'static> MultiGet<T> {
             query = query.timeout(timeout);
         }
         query
+    }
+}
+
+impl<T: Send + 'static> MultiGet<T> {
+    /// Returns the results as a [`Stream`](futures_util::Stream), in the order in which they
+    /// arrive. The stream continues after a key that could not be read.
+    pub fn stream(self) -> BoxStream<'static, MultiGetItem<T>> {
+        Box::pin(unfold(self, async |mut reads| {
+            reads.next().await.map(|read| (read, reads))
+        }))
     }
 }
 

@@ -327,16 +327,25 @@ async fn a_list_of_keys_continues_from_its_cursor_and_omits_none() {
     let mut cursor = values.keys().cursor();
     while let Some(position) = cursor {
         let mut keys = values.keys().resume(&position);
-        // After three keys the list is within a page, whose keys are then repeated.
+        // After three keys the list is within a page.
         for _ in 0..3 {
             found.extend(keys.try_next().await.unwrap());
         }
         cursor = keys.cursor();
     }
-    found.dedup();
-    let is_there = |key: &Key| found.contains(key);
-    assert!(whole.iter().all(is_there));
-    assert!(found.len() <= whole.len() * 2);
+    assert_eq!(found, whole);
+
+    let mut keys = values.keys().page_size(2);
+    let pages = [
+        keys.next_page().await.unwrap(),
+        keys.next_page().await.unwrap(),
+    ];
+    assert_eq!(pages.concat(), whole[..4]);
+    let rest = values.keys().resume(&keys.cursor().unwrap());
+    assert_eq!(
+        rest.count(u32::MAX).await.unwrap() as usize,
+        whole.len() - 4
+    );
 }
 
 #[tokio::test]

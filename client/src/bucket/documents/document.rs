@@ -40,6 +40,11 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
         })
     }
 
+    /// Returns `None` if the key has no field.
+    pub(super) fn if_stored(answer: ReadAnswer) -> Result<Option<Self>, Error> {
+        Ok(Some(Self::new(answer)?).filter(Self::exists))
+    }
+
     /// Writes the changes since the read, atomically. This consumes the document, so that no change
     /// is sent twice. [`Save`] says which concurrent changes make it fail.
     pub fn save(self) -> Save {

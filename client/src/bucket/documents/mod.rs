@@ -39,8 +39,8 @@ use wire::{Key, Kind, State, WatchScope};
 pub use at::{Addition, At};
 pub use document::Document;
 pub use edit::{DocumentEdit, Ignorable};
-pub use find::Find;
-pub use listing::Listing;
+pub use find::{Find, FindSource};
+pub use listing::{Listing, ListingSource};
 pub use mapping::check_document_size;
 pub use partition::{DocumentBatch, Within};
 pub use replace::Replace;
@@ -189,9 +189,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
 
     /// Reads a document. Returns `None` if the key has no field.
     pub fn get(&self, key: impl Into<Key>) -> Query<Option<Document<T>>> {
-        Query::of_document(&self.bucket.target(key), |answer| {
-            Ok(Some(Document::new(answer)?).filter(Document::exists))
-        })
+        Query::of_document(&self.bucket.target(key), Document::if_stored)
     }
 
     /// Reads a document. A missing document has its defaults, and saving creates it.
@@ -213,7 +211,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
 
     /// Lists all documents with their keys. Like [`Bucket::keys`], it does not work in a session.
     pub fn list(&self) -> Listing<T> {
-        Listing::new(self.clone())
+        Listing::new(&self.bucket)
     }
 
     /// Finds documents by an [index](crate::Client::create_index). `field` is the name of the

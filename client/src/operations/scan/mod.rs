@@ -10,30 +10,25 @@
 //!   2 | cursor of the node    where the node's page ended
 //! ```
 
-mod pages;
 mod sources;
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::ops::{Bound, RangeBounds};
-use std::time::Duration;
 
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
 use super::Query;
-use super::options::read_options;
+use super::pager::{Demand, Entry, Pager, Paging, Source, paging_in};
 use crate::answers::ReadAnswer;
 use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::Error;
 use crate::key_target::{KeyTarget, cursor};
 use ring::NodeId;
-use wire::{Key, Kind, Page, Request, Response};
+use wire::{Key, Kind, MAX_PAGE, Page, Request, Response};
 
-/// A range of something ordered, read page by page. Choose the range, then call
-/// [`try_next`](Scan::try_next) until it returns `None`. A scan of keys also has
-/// [`next_page`](Scan::next_page) and [`count`](Scan::count).
+/// A [`Pager`] over a range of something ordered.
 ///
 /// ```no_run
 /// # async fn run(orders: starling::Bucket) -> Result<(), starling::Error> {
@@ -45,23 +40,18 @@ use wire::{Key, Kind, Page, Request, Response};
 /// # }
 /// ```
 ///
-/// A scan is not a snapshot. Entries that exist the whole time are returned once; entries that
-/// change meanwhile may be returned or not. If a page cannot be read, `try_next` returns an error,
-/// and the next call requests the same page again. Nothing is skipped.
-///
-/// An entry that cannot be decoded or is too large gives an error with a [key](Error::key). The
-/// next call continues behind that entry.
-#[must_use = "nothing is read until `try_next` or `next_page` is called"]
-pub struct Scan<T> {
-    target: KeyTarget,
+/// If a [`limit`](Pager::limit) fits into a page, and no expired entries lie among the first ones,
+/// the scan sends one request.
+pub type Scan<T> = Pager<ScanSource<T>>;
+
+/// The source of a [`Scan`].
+#[expect(missing_debug_implementations, reason = "its pager has one")]
+pub struct ScanSource<T> {
+    paging: Paging,
+    /// The range and the direction.
     page: Page,
-    /// How many more entries to return at most.
-    left: Option<usize>,
     /// The least limit of the next page. It grows while pages consist mostly of hidden rows.
     stride: u32,
-    r: Option<u8>,
-    timeout: Option<Duration>,
-    resume: Option<String>,
     /// Entries that were read but not returned yet, each with its sort key.
     buffer: VecDeque<PageEntry<T>>,
     /// The position after the last returned entry.
@@ -73,15 +63,6 @@ pub struct Scan<T> {
     /// `None` unless the entries are keys.
     read_alone: Option<KeyReader<T>>,
     may_take_slices: bool,
-}
-
-/// A key in a scan, and its content.
-#[derive(Debug, Clone)]
-pub struct Entry<T> {
-    /// The key.
-    pub key: Key,
-    /// The content of the key.
-    pub read: T,
 }
 
 /// Creates the request for a page with this r and scope.
@@ -107,19 +88,10 @@ enum ScanPosition {
 
 impl<T> Scan<T> {
     fn new(target: KeyTarget, request: PageRequest, read: PageReader<T>) -> Self {
-        let page = Page {
-            limit: DEFAULT_PAGE,
-            ..Page::default()
-        };
-        let r = target.client.profile().default_r();
-        Self {
-            target,
-            page,
-            left: None,
+        let source = ScanSource {
+            paging: Paging::new(target, DEFAULT_PAGE),
+            page: Page::default(),
             stride: 0,
-            r,
-            timeout: None,
-            resume: None,
             buffer: VecDeque::new(),
             position: ScanPosition::Start,
             next_page: ScanPosition::Start,
@@ -127,12 +99,13 @@ impl<T> Scan<T> {
             read,
             read_alone: None,
             may_take_slices: false,
-        }
+        };
+        Self { source }
     }
 
     /// Also returns the maps that are too large for one message.
     pub(crate) fn with_large_maps(mut self) -> Self {
-        self.may_take_slices = true;
+        self.source.may_take_slices = true;
         self
     }
 
@@ -148,7 +121,7 @@ impl<T> Scan<T> {
             Bound::Excluded(to) => Some(ByteBuf::from(to.as_ref())),
             Bound::Unbounded => None,
         };
-        narrow(&mut self.page, from, to);
+        narrow(&mut self.source.page, from, to);
         self
     }
 
@@ -157,7 +130,7 @@ impl<T> Scan<T> {
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
         let prefix = prefix.as_ref();
         narrow(
-            &mut self.page,
+            &mut self.source.page,
             Some(ByteBuf::from(prefix)),
             prefix_end(prefix),
         );
@@ -166,89 +139,27 @@ impl<T> Scan<T> {
 
     /// Scans from the end to the beginning.
     pub fn reverse(mut self) -> Self {
-        self.page.reverse = true;
+        self.source.page.reverse = true;
         self
     }
+}
 
-    /// Returns at most this many entries. If they fit into a page, and no expired entries lie
-    /// among them, the scan sends one request. The [`cursor`](Scan::cursor) then points to the
-    /// entries after them.
-    ///
-    /// ```no_run
-    /// # async fn run(orders: starling::Bucket) -> Result<(), starling::Error> {
-    /// let latest = orders.scan("customer-7").reverse().limit(10).collect().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn limit(mut self, limit: usize) -> Self {
-        self.left = Some(limit);
-        self
-    }
+impl<T> Source for ScanSource<T> {
+    type Item = T;
 
-    /// Sets how many entries to request at a time, 1 to 10,000. The default is 1,000, and 4,096 for
-    /// the fields of a map.
-    pub fn page_size(mut self, limit: u32) -> Self {
-        self.page.limit = limit;
-        self
-    }
+    paging_in!(paging);
 
-    read_options!(target.scope);
-
-    /// Continues from a [`cursor`](Scan::cursor) of the same key and direction. The range may
-    /// differ, and no cursor leads outside of it. An empty cursor stands for the beginning. The
-    /// first read reports an invalid cursor.
-    pub fn resume(mut self, cursor: &str) -> Self {
-        self.resume = Some(cursor.to_owned());
-        self
-    }
-
-    /// Returns the position after the last returned entry as text, or `None` at the end.
-    pub fn cursor(&self) -> Option<String> {
-        if let Some(cursor) = &self.resume {
-            return Some(cursor.clone());
-        }
-        let (tag, bytes) = match &self.position {
-            ScanPosition::End => return None,
-            ScanPosition::Start => return Some(String::new()),
-            ScanPosition::After(last) => (AFTER, &last[..]),
-            ScanPosition::AtCursor(cursor) => (AT_CURSOR, &cursor[..]),
-        };
-        let position = [tag].into_iter().chain(bytes.iter().copied());
-        Some(cursor::encode(self.binding([None, None]), position))
-    }
-
-    /// Returns the next entry, or `None` at the end or at the [`limit`](Scan::limit). If the future
-    /// is dropped before it is ready, no entry is lost.
-    ///
-    /// # Errors
-    /// As for a read. After an error the next call requests the same page again, unless the error
-    /// has a [key](Error::key).
-    pub async fn try_next(&mut self) -> Result<Option<T>, Error> {
+    async fn fill(&mut self, demand: Demand) -> Result<(), Error> {
         self.apply_cursor()?;
-        if self.left == Some(0) {
-            return Ok(None);
-        }
-        self.fill(1, self.page.limit).await?;
-        self.pop().map(|(_, item)| item).transpose()
-    }
-
-    /// Collects all remaining entries in memory.
-    ///
-    /// # Errors
-    /// As for [`try_next`](Scan::try_next). The entries read before the error are lost.
-    pub async fn collect(mut self) -> Result<Vec<T>, Error> {
-        let mut all = Vec::new();
-        while let Some(item) = self.try_next().await? {
-            all.push(item);
-        }
-        Ok(all)
-    }
-
-    /// Reads until the buffer has `wanted` entries, or all that are left. Each request asks for
-    /// enough entries to bring the buffer to `most`.
-    async fn fill(&mut self, wanted: usize, most: u32) -> Result<(), Error> {
-        while self.buffer.len() < wanted && self.next_page != ScanPosition::End {
-            let most = (most as usize).min(self.left.unwrap_or(usize::MAX));
+        self.page.limit = self.paging.page_size;
+        self.page.check()?;
+        let most = match demand {
+            Demand::One => self.page.limit,
+            // One more entry tells whether this page is the last.
+            Demand::Page(_) => MAX_PAGE.min(self.page.limit + 1),
+        };
+        while self.buffer.len() < demand.entries() && self.next_page != ScanPosition::End {
+            let most = (most as usize).min(self.paging.left);
             let room = most.saturating_sub(self.buffer.len());
             let limit = u32::try_from(room).unwrap_or(u32::MAX).max(self.stride);
             let (items, next) = self.fetch(limit).await?;
@@ -268,21 +179,51 @@ impl<T> Scan<T> {
         Ok(())
     }
 
-    fn pop(&mut self) -> Option<PageEntry<T>> {
+    fn pop(&mut self) -> Option<Result<T, Error>> {
         let (sort, item) = self.buffer.pop_front()?;
-        self.left = self.left.map(|left| left.saturating_sub(1));
         self.position = if self.buffer.is_empty() {
             self.next_page.clone()
         } else {
-            ScanPosition::After(sort.clone())
+            ScanPosition::After(sort)
         };
-        Some((sort, item))
+        Some(item)
     }
 
+    fn cursor(&self) -> Option<String> {
+        let (tag, bytes) = match &self.position {
+            ScanPosition::End => return None,
+            ScanPosition::Start => return Some(String::new()),
+            ScanPosition::After(last) => (AFTER, &last[..]),
+            ScanPosition::AtCursor(cursor) => (AT_CURSOR, &cursor[..]),
+        };
+        let position = [tag].into_iter().chain(bytes.iter().copied());
+        Some(cursor::encode(self.binding([None, None]), position))
+    }
+
+    async fn count(mut self) -> Result<u32, Error> {
+        self.apply_cursor()?;
+        let Some((kind, _)) = self.read_alone else {
+            return Pager { source: self }.count_each().await;
+        };
+        let bare = Scan::of_bare_keys(self.paging.target.clone(), kind).source;
+        let source = ScanSource {
+            paging: Paging {
+                page_size: DEFAULT_PAGE,
+                ..self.paging
+            },
+            page: self.page,
+            next_page: self.position,
+            ..bare
+        };
+        Pager { source }.count_each().await
+    }
+}
+
+impl<T> ScanSource<T> {
     /// Reads the entries that follow the buffered ones.
     async fn fetch(&self, limit: u32) -> Result<PageEntries<T>, Error> {
-        self.target.key.check()?;
-        wire::check_path(&self.target.path)?;
+        self.paging.target.key.check()?;
+        wire::check_path(&self.paging.target.path)?;
         let mut page = self.page.clone();
         page.limit = limit;
         match &self.next_page {
@@ -294,9 +235,12 @@ impl<T> Scan<T> {
             ScanPosition::Start | ScanPosition::End => {}
         }
         page.check()?;
-        let options = CallOptions::read(Route::Owners, self.timeout);
-        let request = (self.request)(page, self.r, self.target.scope);
-        match (self.target.call(options, request).await, &self.read_alone) {
+        let options = CallOptions::read(Route::Owners, self.paging.timeout);
+        let request = (self.request)(page, self.paging.r, self.paging.target.scope);
+        match (
+            self.paging.target.call(options, request).await,
+            &self.read_alone,
+        ) {
             (Ok(reply), _) => (self.read)(reply.node, reply.response),
             (Err(error), Some(reader)) => {
                 let key = error.key().cloned().ok_or(error)?;
@@ -312,13 +256,13 @@ impl<T> Scan<T> {
         key: Key,
         (kind, to_entry): &KeyReader<T>,
     ) -> Result<PageEntries<T>, Error> {
-        let target = self.target.with_key(key.clone());
+        let target = self.paging.target.with_key(key.clone());
         let query = if self.may_take_slices {
             Query::of_document(&target, Ok)
         } else {
             Query::whole(&target, *kind, Ok)
         };
-        let entry = match query.with_options(self.r, self.timeout).await {
+        let entry = match query.with_options(self.paging.r, self.paging.timeout).await {
             Ok(answer) => answer
                 .response
                 .state
@@ -333,20 +277,17 @@ impl<T> Scan<T> {
 
     /// Moves to the position of the cursor that the scan continues from.
     fn apply_cursor(&mut self) -> Result<(), Error> {
-        let Some(cursor) = &self.resume else {
+        let Some(cursor) = &self.paging.resumed else {
             return Ok(());
         };
         self.position = self.position_of(cursor)?;
         self.next_page = self.position.clone();
         self.buffer.clear();
-        self.resume = None;
+        self.paging.resumed = None;
         Ok(())
     }
 
     fn position_of(&self, cursor: &str) -> Result<ScanPosition, Error> {
-        if cursor.is_empty() {
-            return Ok(ScanPosition::Start);
-        }
         // A program may have stored a cursor of 0.6.0, which is bound to its range too.
         let range = [self.page.from.as_ref(), self.page.to.as_ref()];
         let position = cursor::decode(cursor, self.binding([None, None]))
@@ -362,25 +303,20 @@ impl<T> Scan<T> {
     /// Returns a hash of the key, the field, the direction and a range, to which a cursor belongs.
     fn binding(&self, range: [Option<&ByteBuf>; 2]) -> u64 {
         let mut more = vec![u8::from(self.page.reverse)];
-        for part in range.into_iter().chain(self.target.path.iter().map(Some)) {
+        for part in range
+            .into_iter()
+            .chain(self.paging.target.path.iter().map(Some))
+        {
             let size = part.map_or(u64::MAX, |part| part.len() as u64);
             more.extend(size.to_be_bytes());
             more.extend(part.into_iter().flat_map(|part| part.iter()));
         }
-        hash(CURSORS, &self.target.bucket, &self.target.key, &more)
-    }
-}
-
-impl<T> fmt::Debug for Scan<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Scan")
-            .field("bucket", &self.target.bucket)
-            .field("key", &self.target.key)
-            .field("page", &self.page)
-            .field("left", &self.left)
-            .field("position", &self.position)
-            .field("buffered", &self.buffer.len())
-            .finish_non_exhaustive()
+        hash(
+            CURSORS,
+            &self.paging.target.bucket,
+            &self.paging.target.key,
+            &more,
+        )
     }
 }
 

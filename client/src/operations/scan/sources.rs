@@ -74,10 +74,9 @@ impl<T: 'static> Scan<Entry<T>> {
             }
             Ok((entries, response.next))
         });
-        Self {
-            read_alone: Some((kind, Box::new(to_entry))),
-            ..Self::new(target, request, read)
-        }
+        let mut scan = Self::new(target, request, read);
+        scan.source.read_alone = Some((kind, Box::new(to_entry)));
+        scan
     }
 }
 

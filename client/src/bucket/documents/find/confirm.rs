@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 
-use super::Find;
+use super::FindSource;
 use crate::answers::ReadAnswer;
 use crate::error::Error;
 use crate::key_target::KeyTarget;
-use crate::operations::{DEFAULT_CONCURRENCY, Query};
+use crate::operations::{DEFAULT_CONCURRENCY, Entry, Query};
 use wire::{FindCursor, IndexDefinition, Key, Kind, Part, Pick};
 
-impl<T: 'static> Find<T> {
+impl<T: 'static> FindSource<T> {
     /// Reads up to `count` candidates, and stops at a full page. Returns how many of them do not
     /// match.
     pub(super) async fn confirm(
@@ -25,11 +25,12 @@ impl<T: 'static> Find<T> {
         };
         let candidates = self.unread.iter().take(count.min(CANDIDATES_AT_ONCE));
         let reads = candidates.map(|candidate| self.read_of(&search.index, &candidate.key));
-        let mut reads = Vec::from_iter(reads.map(|read| read.with_options(self.r, Some(timeout))));
+        let mut reads =
+            Vec::from_iter(reads.map(|read| read.with_options(self.paging.r, Some(timeout))));
         Query::read_together(&mut reads).await;
         // The reads without an answer take turns, and those whose turn comes late are left to the
         // next step.
-        let clock = self.target.client.clock();
+        let clock = self.paging.target.client.clock();
         let begun = clock.now();
         let reads = reads.into_iter().map_while(move |read| {
             let spent = clock.now().saturating_sub(begun);
@@ -37,7 +38,7 @@ impl<T: 'static> Find<T> {
         });
         let mut reads = stream::iter(reads).buffered(DEFAULT_CONCURRENCY).boxed();
         let mut rejected = 0;
-        while self.hits() < self.page_size
+        while self.hits() < self.most_hits()
             && let Some(read) = reads.next().await
         {
             rejected += usize::from(!self.judge(read)?);
@@ -48,7 +49,7 @@ impl<T: 'static> Find<T> {
     fn read_of(&self, index: &IndexDefinition, key: &Key) -> Query<ReadAnswer> {
         let target = KeyTarget {
             key: key.clone(),
-            ..self.target.clone()
+            ..self.paging.target.clone()
         };
         match (&self.counted, self.document_type) {
             (Some(_), _) => {
@@ -92,7 +93,9 @@ impl<T: 'static> Find<T> {
             let hit = read
                 .and_then(self.decode)
                 .map_err(|error| error.of_key(&candidate.key));
-            self.ready.push_back(((candidate.key, hit), position));
+            let key = candidate.key;
+            self.ready
+                .push_back((hit.map(|read| Entry { key, read }), position));
         }
         Ok(true)
     }

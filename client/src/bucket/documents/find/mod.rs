@@ -8,9 +8,7 @@ mod steps;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
-use std::time::Duration;
 
-use futures_util::stream::{self, BoxStream};
 use serde::Serialize;
 use serde_bytes::ByteBuf;
 
@@ -18,15 +16,15 @@ use super::mapping::{Criterion, DocumentType, SearchValue};
 use crate::answers::ReadAnswer;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
-use crate::operations::{Entry, MultiGetItem};
+use crate::operations::{Demand, Entry, Pager, Paging, Source, paging_in};
 use wire::{
     Candidate, Condition, FieldPath, FindCursor, FindRequest, IndexDefinition, Key, MAX_COUNT,
-    MAX_PAGE,
 };
 
-/// The documents whose [indexed](crate::Client::create_index) field meets a condition, in the order
-/// of their values. Without a condition, every indexed value matches. A compound index takes one
-/// condition for each of its first members: values, and then perhaps a range or a prefix.
+/// A [`Pager`] over the documents whose [indexed](crate::Client::create_index) field meets a
+/// condition, in the order of their values. Without a condition, every indexed value matches. A
+/// compound index takes one condition for each of its first members: values, and then perhaps a
+/// range or a prefix.
 ///
 /// ```no_run
 /// # #[derive(Default, serde::Serialize, serde::Deserialize)]
@@ -59,7 +57,7 @@ use wire::{
 ///
 /// - A newtype is found like its content. A hand-written `Ord` or `Eq` is not seen.
 /// - An enum, an IP address, `time::Time`, a version, a struct in a `Whole`, or a type with
-///   `try_from` has only [`eq`](Self::eq), in an index of text. That compares the stored form.
+///   `try_from` has only [`eq`](Find::eq), in an index of text. That compares the stored form.
 /// - A `Decimal`, or a time with an offset or a zone, cannot be found in an index of text, where
 ///   equal values differ.
 /// - A `String` in an index of numbers, decimals or times is compared as a number or a time.
@@ -80,9 +78,15 @@ use wire::{
 ///
 /// A find needs the right `read`, counts towards the quota at each node that it asks, and may wait
 /// while the nodes switch layouts.
-#[must_use = "nothing is read until `first`, `try_next` or `next_page` is called"]
-pub struct Find<T> {
-    target: KeyTarget,
+///
+/// A [cursor](Pager::cursor) is valid until the bucket is emptied. Give the condition again with
+/// each cursor, and discard the cursor if a value of [`eq`](Find::eq) changes.
+pub type Find<T> = Pager<FindSource<T>>;
+
+/// The source of a [`Find`].
+#[expect(missing_debug_implementations, reason = "its pager has one")]
+pub struct FindSource<T> {
+    paging: Paging,
     /// The name of the index, or the first invalid argument.
     name: Result<FieldPath, Error>,
     criteria: Vec<Criterion>,
@@ -93,21 +97,18 @@ pub struct Find<T> {
     /// `None` for raw maps.
     document_type: Option<DocumentType>,
     decode: fn(ReadAnswer) -> Result<T, Error>,
-    r: Option<u8>,
-    timeout: Option<Duration>,
-    page_size: usize,
     /// Known after the first reply.
     search: Option<Search>,
     unread: VecDeque<Candidate>,
     has_all_candidates: bool,
-    ready: VecDeque<(MultiGetItem<T>, FindCursor)>,
+    ready: VecDeque<(Hit<T>, FindCursor)>,
     /// The keys of the hits, if the find only counts them.
     counted: Option<BTreeSet<Key>>,
     /// Every hit before this position was returned.
     position: Option<FindCursor>,
-    /// The cursor to continue from. The first read decodes it, when the direction is known.
-    resumed: Option<String>,
 }
+
+type Hit<T> = Result<Entry<T>, Error>;
 
 /// A find that is encoded for its index, and checked.
 struct Search {
@@ -124,9 +125,8 @@ impl<T: 'static> Find<T> {
         name: &str,
         decode: fn(ReadAnswer) -> Result<T, Error>,
     ) -> Self {
-        Self {
-            r: target.client.profile().default_r(),
-            target,
+        let source = FindSource {
+            paging: Paging::new(target, DEFAULT_PAGE),
             name: name.parse().map_err(Error::of_field_path),
             criteria: Vec::new(),
             is_descending: false,
@@ -134,25 +134,23 @@ impl<T: 'static> Find<T> {
             compares_digits_as_text: false,
             document_type: None,
             decode,
-            timeout: None,
-            page_size: DEFAULT_PAGE,
             search: None,
             unread: VecDeque::new(),
             has_all_candidates: false,
             ready: VecDeque::new(),
             counted: None,
             position: None,
-            resumed: None,
-        }
+        };
+        Self { source }
     }
 
     pub(super) fn of_type(mut self, document_type: DocumentType) -> Self {
-        self.document_type = Some(document_type);
+        self.source.document_type = Some(document_type);
         self
     }
 
     pub(crate) fn within(mut self, partition_key: &[u8]) -> Self {
-        self.within = Some(ByteBuf::from(partition_key));
+        self.source.within = Some(ByteBuf::from(partition_key));
         self
     }
 
@@ -198,169 +196,68 @@ impl<T: 'static> Find<T> {
 
     /// Lets [`matching`](Self::matching) compare numbers as text, as for postal codes.
     pub fn as_text(mut self) -> Self {
-        self.compares_digits_as_text = true;
+        self.source.compares_digits_as_text = true;
         self
     }
 
     /// Returns the greatest values first.
     pub fn descending(mut self) -> Self {
-        if self.search.is_some() {
+        if self.source.search.is_some() {
             return self.failing(refusal(HAS_BEGUN));
         }
-        self.is_descending = true;
+        self.source.is_descending = true;
         self
     }
 
-    /// Sets the regions in which each request needs its replicas.
-    pub fn scope(mut self, scope: wire::Scope) -> Self {
-        self.target.scope = scope;
-        self
-    }
-
-    /// Sets how many replicas must answer each request.
-    pub fn r(mut self, r: u8) -> Self {
-        self.r = Some(r);
-        self
-    }
-
-    /// Sets how long the next hit, the next page or a count may take, all requests together.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = Some(timeout);
-        self
-    }
-
-    /// Sets how many documents are read and kept in memory at a time, 1 to 10,000. The default is
-    /// 100.
-    pub fn page_size(mut self, size: u32) -> Self {
-        self.page_size = size.clamp(1, MAX_PAGE) as usize;
-        self
-    }
-
-    /// Continues from a [`cursor`](Self::cursor) of the same index, direction and partition key.
-    /// The condition may differ, and no cursor leads outside of it. An empty cursor stands for the
-    /// beginning. The first read reports an invalid cursor.
-    ///
-    /// Give the condition again with each cursor, and discard the cursor if a value of
-    /// [`eq`](Self::eq) changes.
-    pub fn resume(mut self, text: &str) -> Self {
-        self.resumed = (!text.is_empty()).then(|| text.to_owned());
-        self
-    }
-
-    /// Returns the position behind the last returned hit as text, or `None` at the end. Any process
-    /// can continue from there, until the bucket is emptied.
-    pub fn cursor(&self) -> Option<String> {
-        if self.resumed.is_some() {
-            return self.resumed.clone();
+    fn and(mut self, criterion: Criterion) -> Self {
+        if self.source.search.is_some() {
+            return self.failing(refusal(HAS_BEGUN));
         }
+        self.source.criteria.push(criterion);
+        self
+    }
+
+    fn failing(mut self, error: Error) -> Self {
+        self.source.name = self.source.name.and(Err(error));
+        self
+    }
+}
+
+impl<T: 'static> Source for FindSource<T> {
+    type Item = Entry<T>;
+
+    paging_in!(paging);
+
+    async fn fill(&mut self, demand: Demand) -> Result<(), Error> {
+        self.search_for(demand.entries()).await
+    }
+
+    fn pop(&mut self) -> Option<Result<Entry<T>, Error>> {
+        let (hit, position) = self.ready.pop_front()?;
+        self.position = Some(position);
+        Some(hit)
+    }
+
+    fn cursor(&self) -> Option<String> {
         let has_ended = self.has_all_candidates && self.unread.is_empty() && self.ready.is_empty();
         let encode = |position| cursors::encode(position, self.is_descending);
         (!has_ended).then(|| self.position.as_ref().map_or_else(String::new, encode))
     }
 
-    /// Returns the first hit.
-    ///
-    /// # Errors
-    /// As for [`try_next`](Self::try_next).
-    pub async fn first(self) -> Result<Option<Entry<T>>, Error> {
-        self.page_size(1).try_next().await
-    }
-
-    /// Returns the next hit, or `None` after the last one. If the future is dropped before it is
-    /// ready, no hit is lost.
-    ///
-    /// # Errors
-    /// If the error has a [key](Error::key), that document is unreadable, and the next call
-    /// continues behind it. After any other error, such as a timeout in a long run of expired
-    /// documents, the next call continues where this one has stopped.
-    pub async fn try_next(&mut self) -> Result<Option<Entry<T>>, Error> {
-        self.fill(1).await?;
-        self.pop()
-            .map(|(key, read)| Ok(Entry { key, read: read? }))
-            .transpose()
-    }
-
-    /// Returns the next page: each key with its document, or with the reason why the document is
-    /// unreadable. Only the last page is shorter than the [page size](Self::page_size), and it may
-    /// be empty.
-    ///
-    /// # Errors
-    /// If a partition has fewer than r owners that answer, or the page takes too long. The next
-    /// call continues with the same page.
-    pub async fn next_page(&mut self) -> Result<Vec<MultiGetItem<T>>, Error> {
-        self.fill(self.page_size).await?;
-        Ok((0..self.page_size).map_while(|_| self.pop()).collect())
-    }
-
-    /// Counts the documents that match, and stops at `limit`, which is at most 100,000. Each key
-    /// counts once, and costs a read of only the indexed field.
-    ///
-    /// # Errors
-    /// As for [`next_page`](Self::next_page), and if a field is too large for one message.
-    pub async fn count(mut self, limit: u32) -> Result<u32, Error> {
-        if limit > MAX_COUNT {
+    async fn count(mut self) -> Result<u32, Error> {
+        let limit = self.paging.left;
+        if limit > MAX_COUNT as usize {
             return Err(refusal(format_args!(
                 "a count stops at {MAX_COUNT} or earlier; lower its limit"
             )));
         }
-        self.counted = Some(self.ready.drain(..).map(|((key, _), _)| key).collect());
-        self.page_size = limit as usize;
-        self.fill(self.page_size).await?;
-        Ok(u32::try_from(self.hits()).map_or(limit, |hits| hits.min(limit)))
-    }
-
-    /// Collects all remaining hits in memory.
-    ///
-    /// # Errors
-    /// As for [`try_next`](Self::try_next). The hits before the error are lost.
-    pub async fn collect(mut self) -> Result<Vec<Entry<T>>, Error> {
-        let mut hits = Vec::new();
-        while let Some(hit) = self.try_next().await? {
-            hits.push(hit);
-        }
-        Ok(hits)
-    }
-
-    /// Returns the hits as a [`Stream`](futures_util::Stream), which ends after an error without a
-    /// [key](Error::key).
-    pub fn stream(self) -> BoxStream<'static, Result<Entry<T>, Error>>
-    where
-        T: Send,
-    {
-        Box::pin(stream::unfold(Some(self), async |find| {
-            let mut find = find?;
-            let next = find.try_next().await.transpose()?;
-            let has_ended = next.as_ref().is_err_and(|error| error.key().is_none());
-            Some((next, (!has_ended).then_some(find)))
-        }))
-    }
-
-    fn and(mut self, criterion: Criterion) -> Self {
-        if self.search.is_some() {
-            return self.failing(refusal(HAS_BEGUN));
-        }
-        self.criteria.push(criterion);
-        self
-    }
-
-    fn failing(mut self, error: Error) -> Self {
-        self.name = self.name.and(Err(error));
-        self
-    }
-
-    fn pop(&mut self) -> Option<MultiGetItem<T>> {
-        let (hit, position) = self.ready.pop_front()?;
-        self.position = Some(position);
-        Some(hit)
-    }
-}
-
-impl<T> fmt::Debug for Find<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Find")
-            .field("index", &self.name)
-            .field("criteria", &self.criteria)
-            .finish_non_exhaustive()
+        let keys = self.ready.drain(..).filter_map(|(hit, _)| match hit {
+            Ok(hit) => Some(hit.key),
+            Err(error) => error.key().cloned(),
+        });
+        self.counted = Some(keys.collect());
+        self.search_for(limit).await?;
+        Ok(u32::try_from(self.hits().min(limit)).unwrap_or(MAX_COUNT))
     }
 }
 
@@ -372,4 +269,4 @@ fn refusal(reason: impl fmt::Display) -> Error {
 }
 
 const HAS_BEGUN: &str = "it has already returned hits; set its condition and direction first";
-const DEFAULT_PAGE: usize = 100;
+const DEFAULT_PAGE: u32 = 100;

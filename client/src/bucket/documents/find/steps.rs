@@ -11,7 +11,7 @@ use serde_bytes::ByteBuf;
 use super::super::mapping::{Selection, Settings, select};
 use super::super::store_defaults::check_find;
 use super::kinds::check_kind;
-use super::{Find, Search, cursors, refusal};
+use super::{FindSource, Search, cursors, refusal};
 use crate::admission::with_queue_wait;
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
@@ -21,7 +21,7 @@ use wire::{
     IndexDefinition, MAX_CANDIDATES, Outcome, Request, Response,
 };
 
-impl<T: 'static> Find<T> {
+impl<T: 'static> FindSource<T> {
     /// Returns how many hits are ready or counted.
     pub(super) fn hits(&self) -> usize {
         self.counted
@@ -29,13 +29,22 @@ impl<T: 'static> Find<T> {
             .map_or(self.ready.len(), BTreeSet::len)
     }
 
+    /// Returns how many hits may be ready or counted.
+    pub(super) fn most_hits(&self) -> usize {
+        match self.counted {
+            Some(_) => self.paging.left,
+            None => self.paging.next_page_size(),
+        }
+    }
+
     /// Goes on until there are `wanted` hits, no candidate is left, or the time is up.
-    pub(super) async fn fill(&mut self, wanted: usize) -> Result<(), Error> {
+    pub(super) async fn search_for(&mut self, wanted: usize) -> Result<(), Error> {
         self.name.as_ref().map_err(Error::clone)?;
-        let clock = self.target.client.clock();
+        let clock = self.paging.target.client.clock();
         let timeout = self
+            .paging
             .timeout
-            .unwrap_or_else(|| self.target.client.profile().default_timeout());
+            .unwrap_or_else(|| self.paging.target.client.profile().default_timeout());
         let mut left = timeout;
         let mut rejected = 0;
         while self.hits() < wanted && !(self.has_all_candidates && self.unread.is_empty()) {
@@ -44,7 +53,7 @@ impl<T: 'static> Find<T> {
                 return Err(timed_out(timeout, rejected));
             }
             // The steps grow while candidates fail, as in a run of expired documents.
-            let count = self.page_size.saturating_sub(self.hits()).max(rejected);
+            let count = self.most_hits().saturating_sub(self.hits()).max(rejected);
             let begun = clock.now();
             let (stepped, waited) = with_queue_wait(async {
                 match self.unread.is_empty() {
@@ -60,24 +69,24 @@ impl<T: 'static> Find<T> {
     }
 
     async fn fetch(&mut self, count: usize, timeout: Duration) -> Result<(), Error> {
-        if self.target.session.is_some() || !self.target.scope.is_local() {
+        if self.paging.target.session.is_some() || !self.paging.target.scope.is_local() {
             return Err(refusal(
                 "it works neither in a session nor with the scope `each`",
             ));
         }
-        wire::validate_bucket_name(&self.target.bucket)?;
+        wire::validate_bucket_name(&self.paging.target.bucket)?;
         let mut request = match &self.search {
             Some(search) => search.request.clone(),
             None => self.request_for(&self.select(None)?)?,
         };
-        if let Some(text) = &self.resumed {
+        if let Some(text) = &self.paging.resumed {
             self.position = Some(cursors::decode(text, self.is_descending)?);
             request.cursor.clone_from(&self.position);
-            self.resumed = None;
+            self.paging.resumed = None;
         }
-        request.r = self.r;
+        request.r = self.paging.r;
         request.limit = u32::try_from(count).unwrap_or(u32::MAX).min(MAX_CANDIDATES);
-        let found = ask(&self.target, &request, timeout).await;
+        let found = ask(&self.paging.target, &request, timeout).await;
         let FindResponse { basis, page, .. } = found.map_err(|error| self.explain(error))?;
         let index = request.index_in(&basis);
         if self
@@ -87,10 +96,10 @@ impl<T: 'static> Find<T> {
         {
             let selection = self.select(Some(&index))?;
             if let Some(leading) = &selection.needs_short_years {
-                check_years(&self.target, &request, leading, &index, timeout).await?;
+                check_years(&self.paging.target, &request, leading, &index, timeout).await?;
             }
             if self.document_type.is_none() && page.has_skipped && page.candidates.is_empty() {
-                check_kind(&self.target, &request, &index, timeout).await?;
+                check_kind(&self.paging.target, &request, &index, timeout).await?;
             }
             let is_as_sent =
                 selection.condition == request.condition && selection.leading == request.leading();
@@ -131,7 +140,7 @@ impl<T: 'static> Find<T> {
 
     fn request_for(&self, selection: &Selection) -> Result<FindRequest, Error> {
         Ok(FindRequest {
-            bucket: self.target.bucket.clone(),
+            bucket: self.paging.target.bucket.clone(),
             field: self.name.clone()?,
             condition: selection.condition.clone(),
             needs_numbers: false,

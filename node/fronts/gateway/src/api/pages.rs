@@ -104,8 +104,8 @@ pub(super) async fn get_keys(
     }))
 }
 
-/// Returns about `limit` keys, and the cursor after them. A cursor exists only between the pages of
-/// nodes, and a small bucket beside a large one has many empty ones.
+/// Returns at most `limit` keys, and the cursor after them. The time may run out first, because a
+/// small bucket beside a large one has many empty pages.
 pub(crate) async fn list_keys(
     all: Keys,
     cursor: Option<&str>,
@@ -116,7 +116,7 @@ pub(crate) async fn list_keys(
         .fold(all, |keys, cursor| keys.resume(cursor));
     let mut keys = Vec::new();
     let fill = async {
-        while (keys.len() < limit || !listing.is_between_pages())
+        while keys.len() < limit
             && let Some(key) = listing.try_next().await?
         {
             keys.push(key);

@@ -38,7 +38,7 @@ pub enum ScanCommand {
     Keys {
         /// The bucket, of any kind.
         bucket: String,
-        /// Stop at the end of the page that reaches this many keys, and print a cursor.
+        /// Stop after this many keys, and print a cursor.
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
         limit: Option<u64>,
         /// Continue where an earlier listing stopped.
@@ -117,24 +117,22 @@ pub(super) async fn print_scan<T: 'static>(
     print_cursor(env, scan.cursor())
 }
 
-/// Prints the keys of a bucket. The list can stop only between two pages, because a cursor names a
-/// page.
 async fn print_keys(
     env: &CommandEnv,
-    mut keys: starling::Keys,
+    keys: starling::Keys,
     limit: Option<u64>,
 ) -> anyhow::Result<Exit> {
     let output = env.output;
-    let mut left = limit.unwrap_or(u64::MAX);
+    let mut keys = keys.limit(
+        limit
+            .and_then(|it| it.try_into().ok())
+            .unwrap_or(usize::MAX),
+    );
     while let Some(key) = keys.try_next().await? {
-        left = left.saturating_sub(1);
         if output.is_json() {
             output.json(&key_json(&key))?;
         } else {
             output.line(key_text(&key))?;
-        }
-        if left == 0 && keys.is_between_pages() {
-            break;
         }
     }
     print_cursor(env, keys.cursor())
