@@ -293,9 +293,9 @@ pub use wire::trace::TraceParent;
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
     BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, FailureCode, Grant,
-    Index, IndexDefinition, IndexMember, IndexOrder, IndexedValue, Inspection, Key, KeyExpiry,
-    KeyPart, Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right, Scope,
-    Siblings, State, Status, ValueOrder, parse_duration,
+    IndexDefinition, IndexMember, IndexOrder, IndexedValue, Inspection, Key, KeyExpiry, KeyPart,
+    Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right, Scope, Siblings,
+    State, Status, ValueOrder, parse_duration,
 };
 
 /// Compiles the example of the README.

@@ -17,17 +17,19 @@ async fn a_push_finds_the_end_behind_items_that_are_gone() -> anyhow::Result<()>
     client.create_bucket("lists").kind(Kind::List).await?;
     for key in (0..20).map(|number| number.to_string()) {
         let list = client.bucket("lists").list(&key);
-        list.append("middle").await?;
+        list.push_back("middle").await?;
         // An expired item stays in its page until it is swept.
-        list.append("gone").ttl(Duration::from_millis(1)).await?;
-        list.prepend("gone").ttl(Duration::from_millis(1)).await?;
+        list.push_back("gone").ttl(Duration::from_millis(1)).await?;
+        list.push_front("gone")
+            .ttl(Duration::from_millis(1))
+            .await?;
         until("the items have expired", async || {
             list.read().await.ok().filter(|it| it.items().len() == 1)
         })
         .await
         .map(drop)?;
-        list.append("last").await?;
-        list.prepend("first").await?;
+        list.push_back("last").await?;
+        list.push_front("first").await?;
         let items = Vec::from_iter(list.read().await?.into_iter().map(|item| item.value));
         ensure!(items == ["first", "middle", "last"], "{items:?}");
     }

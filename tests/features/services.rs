@@ -183,7 +183,7 @@ async fn updates_take_turns_and_a_repeated_write_counts_once() -> anyhow::Result
         client
             .bucket("lists")
             .list("orders")
-            .append(order)
+            .push_back(order)
             .idempotency_key(order)
             .await?;
         let unordered: HashMap<u8, u8> = (0..30).zip(0..).collect();

@@ -312,7 +312,7 @@ async fn find_within_a_key(client: &starling::Client, key: &str) -> anyhow::Resu
     ensure!(find.timeout(Duration::from_secs(60)).count(9).await? == 1);
     let index = client.create_index("accounts", "age").numbers();
     index.named("within").within_partition_key().await?;
-    let listed = client.index_definitions("accounts").await?;
+    let listed = client.indexes("accounts").await?;
     ensure!(listed.iter().any(|index| index.is_within_partition_key));
     Ok(())
 }

@@ -6,8 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::typed::{MessagePack, Typed};
-use crate::answers::{Gap, Items, ListItem, Position, Written};
-use crate::error::Error;
+use crate::answers::{Gap, Items, ListItem, Position};
 use crate::key_target::{IntoBytes, KeyTarget};
 use crate::operations::{Length, ListEnd, Plain, Query, Scan, Write, estimated_length, insertion};
 use wire::{Kind, Mutation, Part};
@@ -72,31 +71,15 @@ impl List {
 
     /// Reads the last item, and inserts another item after it. A repeat with the same operation id
     /// counts once, unless two owners that cannot reach each other see different last items.
-    pub fn append(&self, item: impl IntoBytes) -> Write<Plain> {
+    pub fn push_back(&self, item: impl IntoBytes) -> Write<Plain> {
         self.insert(&Gap::between(None, None), [item])
             .at_end(ListEnd::Back)
     }
 
-    /// Runs [`append`](Self::append) without options.
-    ///
-    /// # Errors
-    /// As for a read and a write. If the read fails, nothing was written.
-    pub async fn push_back(&self, item: impl IntoBytes) -> Result<Written, Error> {
-        self.append(item).await
-    }
-
     /// Reads the first item, and inserts another item before it.
-    pub fn prepend(&self, item: impl IntoBytes) -> Write<Plain> {
+    pub fn push_front(&self, item: impl IntoBytes) -> Write<Plain> {
         self.insert(&Gap::between(None, None), [item])
             .at_end(ListEnd::Front)
-    }
-
-    /// Runs [`prepend`](Self::prepend) without options.
-    ///
-    /// # Errors
-    /// As for a read and a write. If the read fails, nothing was written.
-    pub async fn push_front(&self, item: impl IntoBytes) -> Result<Written, Error> {
-        self.prepend(item).await
     }
 
     /// Removes an item. With a context, the item is removed only if that read has seen it.

@@ -97,6 +97,7 @@ impl Map {
     }
 
     /// Changes a field of any kind, like [`Bucket::change`](super::Bucket::change) does for a key.
+    #[doc(hidden)]
     pub fn change(&self, name: impl AsRef<[u8]>, kind: Kind, mutation: Mutation) -> Write<Plain> {
         Write::new(self.target.field(name), kind, mutation)
     }

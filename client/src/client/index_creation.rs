@@ -62,7 +62,7 @@ impl IndexCreation<'_> {
 
     /// Reads nothing if the declaration can only confirm an index, or be refused.
     async fn survey(&self) -> Result<IndexSurvey, Error> {
-        let definitions = self.client.index_definitions(self.bucket);
+        let definitions = self.client.indexes(self.bucket);
         let is_known = match self.timed(definitions).await {
             // The bucket may be so new that only other nodes know it.
             Err(error) if error.kind() == ErrorKind::UnknownBucket => false,
@@ -93,10 +93,7 @@ impl IndexCreation<'_> {
     async fn is_known_anywhere(&self) -> bool {
         let mut requests = Vec::new();
         for node in self.client.topology().nodes() {
-            let request = self
-                .client
-                .index_definitions(self.bucket)
-                .on_node(node.node);
+            let request = self.client.indexes(self.bucket).on_node(node.node);
             requests.push(request.timeout(PATIENCE).into_future());
         }
         let answers = join_all(requests).await;

@@ -7,7 +7,7 @@ use crate::call::Route;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::OperationFuture;
 use wire::{
-    BadFieldPath, BucketChange, Confirmation, Index, IndexDefinition, IndexMember, IndexOrder,
+    BadFieldPath, BucketChange, Confirmation, IndexDefinition, IndexMember, IndexOrder,
     IndexedValue, Request, Response, ValueOrder,
 };
 
@@ -79,7 +79,7 @@ impl Client {
     }
 
     /// Lists all indexes of a bucket. Any right on the bucket is enough.
-    pub fn index_definitions(&self, bucket: &str) -> AdminRequest<Vec<IndexDefinition>> {
+    pub fn indexes(&self, bucket: &str) -> AdminRequest<Vec<IndexDefinition>> {
         let request = Request::IndexDefinitions {
             name: bucket.to_owned(),
             includes_within: true,
@@ -89,21 +89,6 @@ impl Client {
             _ => None,
         };
         AdminRequest::new(self, request, Route::Any, finish)
-    }
-
-    /// Lists only the [plain](Index) indexes of a bucket, unlike
-    /// [`index_definitions`](Self::index_definitions).
-    pub fn indexes(&self, bucket: &str) -> AdminRequest<Vec<Index>> {
-        let name = bucket.to_owned();
-        AdminRequest::new(
-            self,
-            Request::Indexes { name },
-            Route::Any,
-            |response| match response {
-                Response::Indexes(indexes) => Some(indexes),
-                _ => None,
-            },
-        )
     }
 }
 

@@ -125,6 +125,7 @@ impl BatchItem<'_> {
     }
 
     /// Makes changes of any kind, like [`Bucket::change_all`](crate::Bucket::change_all).
+    #[doc(hidden)]
     pub fn change_all(&mut self, edits: impl IntoIterator<Item = Edit>) -> &mut Self {
         self.draft.edits.extend(edits);
         self

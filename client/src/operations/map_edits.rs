@@ -20,6 +20,7 @@ impl MapEdits<'_> {
     }
 
     /// Changes a field of any kind, for tools that learn the kind only at run time.
+    #[doc(hidden)]
     pub fn change(&mut self, name: impl AsRef<[u8]>, kind: Kind, mutation: Mutation) -> &mut Self {
         self.0.field(name.as_ref()).push(kind, mutation);
         self

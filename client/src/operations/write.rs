@@ -147,6 +147,7 @@ impl<M> Write<M> {
 
     /// Narrows the [fingerprint](Self::only_if_fingerprint) and the
     /// [returned state](Self::return_value) to an [excerpt](crate::Bucket::excerpt) of a map.
+    #[doc(hidden)]
     pub fn excerpt(mut self, picks: Vec<Pick>) -> Self {
         self.draft.excerpt = picks;
         self
@@ -154,6 +155,7 @@ impl<M> Write<M> {
 
     /// Writes a map only if it meets these requirements. They need no read before, and otherwise
     /// work like [`only_if_unchanged`](Self::only_if_unchanged).
+    #[doc(hidden)]
     pub fn only_if_all(mut self, requirements: Vec<Requirement>) -> Self {
         self.draft.requirements = requirements;
         self

@@ -130,8 +130,7 @@ async fn a_compound_index_serves_pages_and_counts_beside_a_dead_node() -> anyhow
             .to_string()
             .contains("1 to 4 members")
     );
-    ensure!(client.indexes("tickets").await?.len() == 1);
-    ensure!(client.index_definitions("tickets").await?.len() == 3);
+    ensure!(client.indexes("tickets").await?.len() == 3);
     cluster.finish()
 }
 

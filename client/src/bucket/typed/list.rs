@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Codec, Typed, decode, encode, write};
-use crate::answers::{Gap, Items, ListItem, Position, ReadAnswer, Written};
+use crate::answers::{Gap, Items, ListItem, Position, ReadAnswer};
 use crate::bucket::handle::Bucket;
 use crate::bucket::list::List;
 use crate::error::Error;
@@ -46,31 +46,15 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, List> {
     }
 
     /// Reads the last item, and inserts another item after it.
-    pub fn append(&self, item: &T) -> Write<Plain> {
+    pub fn push_back(&self, item: &T) -> Write<Plain> {
         self.insert(&Gap::between(None, None), [item])
             .at_end(ListEnd::Back)
     }
 
-    /// Runs [`append`](Self::append) without options.
-    ///
-    /// # Errors
-    /// As for a read and a write. If the read fails, nothing was written.
-    pub async fn push_back(&self, item: &T) -> Result<Written, Error> {
-        self.append(item).await
-    }
-
     /// Reads the first item, and inserts another item before it.
-    pub fn prepend(&self, item: &T) -> Write<Plain> {
+    pub fn push_front(&self, item: &T) -> Write<Plain> {
         self.insert(&Gap::between(None, None), [item])
             .at_end(ListEnd::Front)
-    }
-
-    /// Runs [`prepend`](Self::prepend) without options.
-    ///
-    /// # Errors
-    /// As for a read and a write. If the read fails, nothing was written.
-    pub async fn push_front(&self, item: &T) -> Result<Written, Error> {
-        self.prepend(item).await
     }
 }
 

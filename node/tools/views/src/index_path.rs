@@ -46,7 +46,7 @@ impl IndexPath {
         let Some(strict) = &self.strict else {
             return Ok(self.heading.clone());
         };
-        let indexes = client.index_definitions(bucket).await?;
+        let indexes = client.indexes(bucket).await?;
         let is_used = |path: &FieldPath| {
             let mut indexes = indexes.iter();
             indexes.any(|index| index.name == *path || index.field == *path)

@@ -173,7 +173,7 @@ async fn writes(meter: &mut Meter, client: &Client) -> anyhow::Result<()> {
     let case = Case::new("add to a sketch", PUT);
     meter.measure(case, add).await?;
 
-    let add = |_| bucket("lists").list(any_key(10)).append(text(20));
+    let add = |_| bucket("lists").list(any_key(10)).push_back(text(20));
     let case = Case::new("append to a list", PUT);
     meter.measure(case, add).await?;
 

@@ -89,7 +89,7 @@ pub async fn create(client: &Client, directory: &Path) -> anyhow::Result<()> {
         let list = client.bucket("lists").list(name);
         let map = client.bucket("maps").map(name);
         fill(count, |at| set.add(key(at))).await?;
-        fill(count, |_| list.append(text(20))).await?;
+        fill(count, |_| list.push_back(text(20))).await?;
         fill(count, |at| map.register(key(at)).set(text(20))).await?;
     }
     let record = |at| format!("{{\"k\":\"{}\",\"v\":\"{}\"}}\n", key(at), text(100));

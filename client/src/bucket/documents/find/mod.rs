@@ -187,6 +187,7 @@ impl<T: 'static> Find<T> {
 
     /// Sets a condition on the stored bytes, for tools that do not know the field's type. A range
     /// is refused if it runs backwards, or has only numbers as its bounds in an index of text.
+    #[doc(hidden)]
     pub fn matching(self, condition: Condition) -> Self {
         if condition == Condition::ANY {
             return self;
@@ -195,6 +196,7 @@ impl<T: 'static> Find<T> {
     }
 
     /// Lets [`matching`](Self::matching) compare numbers as text, as for postal codes.
+    #[doc(hidden)]
     pub fn as_text(mut self) -> Self {
         self.source.compares_digits_as_text = true;
         self

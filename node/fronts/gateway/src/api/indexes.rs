@@ -102,7 +102,7 @@ pub(super) async fn list_indexes(
     State(gateway): Shared,
     Path(path): Path<BucketPath>,
 ) -> Result<Json<Indexes>, Problem> {
-    let declared = gateway.client.index_definitions(&path.bucket).await?;
+    let declared = gateway.client.indexes(&path.bucket).await?;
     Ok(Json(Indexes {
         indexes: declared.iter().map(Index::of).collect(),
     }))

@@ -21,7 +21,7 @@ pub(super) async fn indexes(
     bucket: &str,
 ) -> Result<Vec<IndexDefinition>, Error> {
     match gateway.bucket(bucket).await?.kind {
-        Kind::Map => gateway.client.index_definitions(bucket).await,
+        Kind::Map => gateway.client.indexes(bucket).await,
         _ => Ok(Vec::new()),
     }
 }

@@ -23,7 +23,7 @@ impl MissingIndexes {
         let mut wanted = Vec::from_iter(target.saved.all_indexes());
         let mut live = Vec::new();
         if target.exists() && !wanted.is_empty() {
-            live = persist(|_| client.index_definitions(&target.name)).await?;
+            live = persist(|_| client.indexes(&target.name)).await?;
             let other = options
                 .mode
                 .other()

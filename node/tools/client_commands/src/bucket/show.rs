@@ -20,7 +20,7 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
     });
     let bucket = BucketView::of(&details.properties, client.bucket_ttl(name).await?);
     let bucket = &bucket.with_limit(&details);
-    let indexes = client.index_definitions(name).await?;
+    let indexes = client.indexes(name).await?;
     if output.is_json() {
         let size = size.as_ref().ok();
         let mut value = json!(bucket);

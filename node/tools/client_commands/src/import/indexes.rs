@@ -25,7 +25,7 @@ pub(super) async fn of_bucket(
     if plan.kind != Kind::Map || client.topology().bucket(&plan.bucket).is_none() {
         return Ok(Vec::new());
     }
-    match client.index_definitions(&plan.bucket).await {
+    match client.indexes(&plan.bucket).await {
         Err(error) if error.kind() == ErrorKind::UnknownBucket => Ok(Vec::new()),
         indexes => indexes,
     }

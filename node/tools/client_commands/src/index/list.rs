@@ -85,11 +85,11 @@ async fn all_declarations(client: &Client) -> Result<Vec<Declaration>, Error> {
 }
 
 async fn declarations(client: &Client, bucket: &str) -> Result<Vec<Declaration>, Error> {
-    let indexes = client.index_definitions(bucket).await?;
+    let indexes = client.indexes(bucket).await?;
     if indexes.is_empty() {
         return Ok(Vec::new());
     }
-    let answers = ask_all_nodes(client, |client| client.index_definitions(bucket)).await;
+    let answers = ask_all_nodes(client, |client| client.indexes(bucket)).await;
     let declaration = |index| {
         let informed = answers
             .iter()
