@@ -38,6 +38,8 @@ async fn only_the_named_keys_are_deleted() -> anyhow::Result<()> {
     try_join_all((0..40).map(|at| values.put(format!("acme/{at}"), "x").into_future())).await?;
 
     let within = || values.delete_within("acme");
+    let refused = within().prefix("").await.err();
+    ensure!(refused.is_some_and(|error| error.kind() == ErrorKind::BadRequest));
     ensure!(within().range("0001".."0005").await?.deleted == 4);
     ensure!(within().range("0025"..="0027").await?.deleted == 3);
     ensure!(within().prefix("001").range("0015"..).await?.deleted == 5);

@@ -43,6 +43,9 @@ pub(super) async fn run(request: RangeDelete) -> Result<RangeDeleted, Error> {
     });
     let result = match &request.partition_keys {
         _ if is_backwards => Err(Error::local(ErrorKind::BadRequest, BACKWARDS)),
+        _ if request.prefixes.iter().any(Vec::is_empty) => {
+            Err(Error::local(ErrorKind::BadRequest, EMPTY_SORT_PREFIX))
+        }
         PartitionKeys::One(partition_key) => {
             let job = Job::new(&request).await?;
             let deleted = job.delete_within(partition_key.clone());
@@ -317,5 +320,7 @@ const KEYS_PER_BATCH: usize = 128;
 const CONCURRENCY: usize = 8;
 const BACKWARDS: &str = "the range starts after its end; nothing was deleted: sort keys are \
                          compared as bytes, so 9 comes after 10";
+const EMPTY_SORT_PREFIX: &str = "an empty prefix matches every sort key; nothing was deleted: to \
+                                 delete all of them, leave the prefix out";
 const EMPTY_PREFIX: &str = "an empty prefix matches every partition key; nothing was deleted: to \
                             delete all keys, empty the bucket";

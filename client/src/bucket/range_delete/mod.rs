@@ -105,7 +105,7 @@ impl RangeDelete {
     }
 
     /// Deletes only the sort keys that start with these bytes. A key must meet all ranges and
-    /// prefixes.
+    /// prefixes. An empty prefix is refused.
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
         self.prefixes.push(prefix.as_ref().to_vec());
         self
