@@ -139,7 +139,7 @@ async fn a_save_or_form_still_merges_with_other_changes() -> anyhow::Result<()> 
         accounts.update("a", |it| it.address.push('x')).await?;
         accounts.at("a").counter("points").add(2).await?;
         let change: fn(&mut Account) = |account| {
-            account.address = "later".into();
+            account.address = format!("later {}", account.wallet.balance + 1);
             account.points = Counter(0);
             account.wallet.balance += 1;
         };
@@ -148,9 +148,38 @@ async fn a_save_or_form_still_merges_with_other_changes() -> anyhow::Result<()> 
             write(&accounts, again, way, change).await?;
         }
         let saved = read().await?;
-        ensure!(saved.address == "later" && saved.points == 2, "{saved:?}");
+        ensure!(
+            saved.address == format!("later {balance}") && saved.points == 2,
+            "{saved:?}"
+        );
         let stored = wallet.read().await?.into_value().context("no wallet")?;
         ensure!(stored == format!(r#"{{"balance":{balance},"is_blocked":true}}"#));
     }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_takes_documents_of_several_types() -> anyhow::Result<()> {
+    let (cluster, client) = cluster_with_orders().await?;
+    let wallets = client.documents::<Wallet>("orders");
+    let loans = client.documents::<Loan>("orders");
+    wallets
+        .create(("ada", "wallet"), Wallet { balance: 9 })
+        .await?;
+    let loan = &ada().loans["car"];
+    let lend = async || {
+        let mut wallet = wallets.get_or_default(("ada", "wallet")).await?;
+        wallet.balance -= 4;
+        let batch = wallets.within("ada").batch().save_if_unchanged(wallet);
+        batch.of::<Loan>().create("loan-1", loan).await
+    };
+    lend().await?;
+    ensure!(
+        lend()
+            .await
+            .is_err_and(|error| error.kind() == ErrorKind::AlreadyExists)
+    );
+    ensure!(wallets.get_or_default(("ada", "wallet")).await?.balance == 5);
+    ensure!(*loans.get_or_default(("ada", "loan-1")).await? == *loan);
     cluster.finish()
 }

@@ -12,7 +12,7 @@ use serde_bytes::ByteBuf;
 use crate::answers::Batched;
 use crate::bucket::documents::change::Change;
 use crate::bucket::documents::mapping::{encode, reader};
-use crate::bucket::documents::{Document, Save};
+use crate::bucket::documents::{Document, Save, warnings};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, OperationFuture};
 use crate::operations::{WriteOptions, write_options};
@@ -48,6 +48,7 @@ use wire::Key;
 /// the same [idempotency key](Self::idempotency_key) counts once too, but fails with
 /// [`BadOperation`](ErrorKind::BadOperation) if its changes differ from those that were applied.
 ///
+/// Documents that were read may have any type. To create one of another type, use [`of`](Self::of).
 /// A time to live applies to all documents that the batch does not delete.
 ///
 /// An empty batch, a repeated sort key, and a document of another partition key or bucket fail with
@@ -72,6 +73,18 @@ impl<T: Serialize + DeserializeOwned> DocumentBatch<T> {
         }
     }
 
+    /// Returns the same batch for documents of another type, which share the bucket and the
+    /// partition key: `batch.save(wallet).of::<Ride>().create("ride-7", ride)`.
+    pub fn of<U: Serialize + DeserializeOwned>(self) -> DocumentBatch<U> {
+        warnings::check_at_first_use::<U>(&self.target.client);
+        DocumentBatch {
+            target: self.target,
+            changes: self.changes,
+            options: self.options,
+            marker: PhantomData,
+        }
+    }
+
     /// Stores a new document, as [`Documents::create`](crate::Documents::create) does. The batch
     /// fails with [`AlreadyExists`](ErrorKind::AlreadyExists) if the key has one.
     pub fn create(self, sort_key: impl AsRef<[u8]>, value: impl Borrow<T>) -> Self {
@@ -82,20 +95,20 @@ impl<T: Serialize + DeserializeOwned> DocumentBatch<T> {
 
     /// Writes the changes since the read, as [`Document::save`] does. The batch fails with
     /// [`NotFound`](ErrorKind::NotFound) if the document is gone.
-    pub fn save(self, document: Document<T>) -> Self {
+    pub fn save<U: Serialize + DeserializeOwned>(self, document: Document<U>) -> Self {
         let target = document.target().clone();
         self.with(&target, document.into_saved_change())
     }
 
     /// Works like [`save`](Self::save), but the batch fails with
     /// [`NotCurrent`](ErrorKind::NotCurrent) unless the document is as it was read.
-    pub fn save_if_unchanged(self, document: Document<T>) -> Self {
+    pub fn save_if_unchanged<U: Serialize + DeserializeOwned>(self, document: Document<U>) -> Self {
         let target = document.target().clone();
         let change = document.into_saved_change();
         self.with(&target, change.map(Change::only_if_unchanged))
     }
 
-    /// Makes the document's key hold exactly this value, and removes the fields that `T` does not
+    /// Makes the document's key hold exactly this value, and removes the fields that `U` does not
     /// know. The batch fails with [`NotCurrent`](ErrorKind::NotCurrent) unless the document is as
     /// it was read. For a key that may be missing, read it with
     /// [`get_or_default`](crate::Documents::get_or_default).
@@ -106,7 +119,11 @@ impl<T: Serialize + DeserializeOwned> DocumentBatch<T> {
         clippy::needless_pass_by_value,
         reason = "the document is outdated afterwards, and must not be saved"
     )]
-    pub fn replace(self, document: Document<T>, value: impl Borrow<T>) -> Self {
+    pub fn replace<U: Serialize + DeserializeOwned>(
+        self,
+        document: Document<U>,
+        value: impl Borrow<U>,
+    ) -> Self {
         self.with(document.target(), document.replacement_by(value.borrow()))
     }
 
@@ -120,7 +137,7 @@ impl<T: Serialize + DeserializeOwned> DocumentBatch<T> {
     /// Deletes a document that was read. The batch fails with
     /// [`NotCurrent`](ErrorKind::NotCurrent) unless the document is as it was read. With
     /// [`create`](Self::create), this moves a document to another sort key.
-    pub fn delete_if_unchanged(self, document: &Document<T>) -> Self {
+    pub fn delete_if_unchanged<U>(self, document: &Document<U>) -> Self {
         let target = document.target();
         let change = Change::of_deletion(&target.key, Some(document.context()));
         self.with(target, Ok(change.only_if_unchanged()))
