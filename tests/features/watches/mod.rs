@@ -1,6 +1,7 @@
 //! Watches on real nodes.
 
 mod commands;
+mod handlers;
 mod kinds;
 
 use std::collections::BTreeMap;

@@ -8,6 +8,7 @@
 mod changes;
 mod checkpoint;
 mod follower;
+mod handler;
 mod large_maps;
 mod mirror;
 mod moved;
@@ -101,7 +102,7 @@ struct Running {
     /// Dropping the watch aborts these tasks.
     _followers: JoinSet<()>,
     /// Lets the follower of the last batch continue.
-    acknowledge: Option<oneshot::Sender<Saving>>,
+    receipt: Option<oneshot::Sender<Saving>>,
     /// The partitions whose last batch was not caught up, or that had none.
     behind: BTreeSet<u32>,
     has_partitions: bool,
@@ -158,7 +159,8 @@ impl<T> Watch<T> {
     }
 
     /// Keeps the cursors in a bucket of registers, under the partition key `name`, and continues
-    /// from those that are there. A batch counts as done when the program asks for the next one.
+    /// from those that are there. A batch counts as done when the program asks for the next one,
+    /// or when its [handler](Self::for_each_concurrent) has ended.
     /// Checkpoints that were restored from another cluster give a reset of all their partitions.
     pub fn checkpoints(mut self, bucket: &Bucket, name: impl AsRef<[u8]>) -> Self {
         self.options.checkpoints = Some(bucket.target(Key::new(name, "")));
@@ -276,7 +278,7 @@ impl<T> Watch<T> {
                 Ok(None)
             };
         };
-        running.acknowledge = Some(acknowledge);
+        running.receipt = Some(acknowledge);
         if changes.is_caught_up() {
             running.behind.remove(&changes.partition());
         } else {
@@ -314,7 +316,7 @@ impl Running {
         Ok(Self {
             batches,
             _followers: tasks,
-            acknowledge: None,
+            receipt: None,
             has_partitions: !behind.is_empty(),
             behind,
             saving: Arc::default(),
@@ -323,8 +325,13 @@ impl Running {
 
     /// Tells the follower of the last batch that the program is done with it.
     fn acknowledge(&mut self) {
+        let receipt = self.receipt.take();
+        self.acknowledge_batch(receipt);
+    }
+
+    fn acknowledge_batch(&self, receipt: Option<oneshot::Sender<Saving>>) {
         let saving = Arc::clone(&self.saving).try_read_owned();
-        if let Some((follower, saving)) = self.acknowledge.take().zip(saving.ok()) {
+        if let Some((follower, saving)) = receipt.zip(saving.ok()) {
             // A follower that has ended says why through the channel.
             follower.send(saving).ok();
         }
