@@ -32,6 +32,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     if let Err(error) = customers.edit("ada", add_milk).await {
         customers.resend(&error).ok_or(error)?.await?;
     }
+    let ada = customers.at("ada");
+    ada.map("cart").counter("tea").add(1).await?;
+    ada.set("emails").add("ada@example.org").await?;
+
+    let order = customers.edit("ada", add_milk).idempotency_key("order-42");
+    if order.report_repetition().await?.is_repeated {
+        println!("this order was placed before");
+    }
     let ada = customers.get_or_default("ada").await?;
     println!("{:?}", ada.cart);
     Ok(())

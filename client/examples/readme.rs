@@ -19,13 +19,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     client.create_index("customers", "name").await?;
     let customers = client.documents::<Customer>("customers");
 
-    // Concurrent edits merge, even across a network partition: every visit counts.
-    customers.edit("ada", |ada| ada.visits += 1).w(3).await?;
+    // If another writer comes first, the closure runs again.
+    customers.edit("ada", |ada| ada.name = "Ada".into()).await?;
+    // Additions need no read, and merge even across a network partition: every visit counts.
+    customers.at("ada").counter("visits").add(1).w(3).await?;
     // Each request chooses its consistency. After a write to three replicas, one is enough.
     let ada = customers.get_or_default("ada").r(1).await?;
     println!("{} visits", ada.visits);
     // An index finds documents by a field, as consistently as a read.
-    let unnamed = customers.find("name").eq("").collect().await?;
-    println!("{} without a name", unnamed.len());
+    let found = customers.find("name").eq("Ada").collect().await?;
+    println!("{} named Ada", found.len());
     Ok(())
 }
