@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep};
 
 use crate::cluster::{Cluster, Machines, Shape};
-use workload::{ROWS, RequestKind, Workload, activate_all_partitions};
+use workload::{ROWS, RequestKind, Row, Workload, activate_all_partitions};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fault {
@@ -38,7 +38,9 @@ struct Sample {
 }
 
 pub async fn run(binary: &Path, directory: &Path, plot: &Path) -> anyhow::Result<()> {
-    for (nodes, partition_bits) in [(3, 8), (3, 12), (5, 8)] {
+    // With 4,096 partitions, the finds and watches alone would take all the time of two cores.
+    let shapes = [(3, 8, &ROWS[..]), (3, 12, &ROWS[..2]), (5, 8, &ROWS[..])];
+    for (nodes, partition_bits, rows) in shapes {
         let directory = directory.join(format!("{nodes}-{partition_bits}"));
         fs::create_dir(&directory)?;
         let shape = Shape {
@@ -50,24 +52,24 @@ pub async fn run(binary: &Path, directory: &Path, plot: &Path) -> anyhow::Result
         let mut runs = Vec::new();
         // Each fault strikes another node than the last, so the victim still proposes for its keys.
         for (round, fault) in (0..).zip(FAULTS) {
-            let samples = measure(&mut cluster, fault, round % nodes + 1, round).await?;
+            let samples = measure(&mut cluster, rows, fault, (round % nodes + 1, round)).await?;
             if (nodes, partition_bits, fault) == (3, 8, Fault::Kill) {
                 fs::write(plot, plot::draw(&samples))?;
             }
             runs.push(samples);
         }
         println!("{nodes} nodes, {} partitions:\n", 1 << partition_bits);
-        print_table(&runs);
+        print_table(rows, &runs);
     }
     println!("No request failed. The plot is in {}.", plot.display());
     Ok(())
 }
 
 /// `runs` has the samples of each fault.
-fn print_table(runs: &[Vec<Sample>]) {
+fn print_table(rows: &[Row], runs: &[Vec<Sample>]) {
     println!("| slowest request, ms | no fault | kill | hang | stalled disk | orderly restart |");
     println!("|---|--:|--:|--:|--:|--:|");
-    for (title, kinds) in ROWS {
+    for (title, kinds) in rows {
         let slowest = |samples: &Vec<Sample>| {
             let counts = |sample: &&Sample| sample.at >= -1.0 && kinds.contains(&sample.kind);
             let times = samples.iter().filter(counts).map(|sample| sample.took_ms);
@@ -82,12 +84,12 @@ fn print_table(runs: &[Vec<Sample>]) {
 /// Runs all kinds before and after a fault, and brings the node back.
 async fn measure(
     cluster: &mut Cluster,
+    rows: &[Row],
     fault: Fault,
-    node: u8,
-    round: u8,
+    (node, round): (u8, u8),
 ) -> anyhow::Result<Vec<Sample>> {
     let mut workloads = Vec::new();
-    for &kind in ROWS.iter().flat_map(|(_, kinds)| *kinds) {
+    for &kind in rows.iter().flat_map(|(_, kinds)| *kinds) {
         workloads.push(Arc::new(Workload::prepare(cluster, kind, round).await?));
     }
     activate_all_partitions(cluster, round).await?;

@@ -38,12 +38,14 @@ pub enum RequestKind {
     IdleWatch,
 }
 
-/// The rows of the table.
-pub const ROWS: [(&str, &[RequestKind]); 8] = [
-    ("get, find, plain write", &[Get, Find, Put]),
-    ("scan, listing", &[Scan, Listing]),
+/// A row of the table: its title, and the kinds whose slowest request it shows.
+pub type Row = (&'static str, &'static [RequestKind]);
+
+pub const ROWS: [Row; 8] = [
     ("conditional write", &[Increment, Create, Update]),
     ("conditional write that is refused", &[Refused]),
+    ("get, find, plain write", &[Get, Find, Put]),
+    ("scan, listing", &[Scan, Listing]),
     ("strong write", &[Strong]),
     ("acquiring a lease", &[Lease]),
     ("put and its event in a watch", &[Watch]),
