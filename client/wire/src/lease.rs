@@ -21,6 +21,8 @@ pub struct LeaseWaiter {
     sent: Duration,
     /// The start of the current series of failed requests.
     fails_since: Option<Duration>,
+    /// Whether the last request was answered.
+    is_queued: bool,
 }
 
 /// The waiter's state after a response.
@@ -55,14 +57,19 @@ impl LeaseWaiter {
             until: (!wait.is_zero()).then(|| now.saturating_add(wait)),
             sent: now,
             fails_since: None,
+            is_queued: false,
         }
     }
 
-    /// Returns the request to send now. The request is a long poll that the node answers as soon as
-    /// the lease is granted, so repeating the request only keeps the place in the queue.
+    /// Returns the request to send now. Once the client is in the queue, the request is a long poll
+    /// that the node answers as soon as the lease is granted, so repeating it only keeps the place.
     pub fn request(&mut self, now: Duration) -> LeaseAction {
         self.sent = now;
-        let longest = part(self.ttl, 3).min(LONGEST_WAIT);
+        // A call cannot tell a long poll from a node whose disk stalls, and would stay there.
+        let longest = match std::mem::take(&mut self.is_queued) {
+            true => part(self.ttl, 3).min(LONGEST_WAIT),
+            false => Duration::ZERO,
+        };
         let held_back = self
             .until
             .map(|until| until.saturating_sub(now).min(longest));
@@ -77,6 +84,7 @@ impl LeaseWaiter {
     #[must_use]
     pub fn handle_answer(&mut self, now: Duration, token: Option<u64>) -> LeaseTurn {
         self.fails_since = None;
+        self.is_queued = true;
         match token {
             // The response was so slow that too little time is left to renew. Acquire again.
             Some(_) if now.saturating_sub(self.sent) > part(self.ttl, 2) => LeaseTurn::Waiting,
@@ -186,6 +194,20 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_request_after_an_answer_is_a_long_poll() {
+        let at = Duration::from_secs;
+        let mut waiter = LeaseWaiter::new(at(0), at(60), String::new(), at(100));
+        assert_eq!(waiter.request(at(0)).wait(), Duration::ZERO);
+        assert!(matches!(
+            waiter.handle_answer(at(0), None),
+            LeaseTurn::Waiting
+        ));
+        assert_eq!(waiter.request(at(0)).wait(), LONGEST_WAIT);
+        assert!(waiter.handle_failure(at(8)).is_some());
+        assert_eq!(waiter.request(at(8)).wait(), Duration::ZERO);
+    }
 
     #[test]
     fn a_waiter_gives_up_only_after_an_outage_or_at_the_end_of_its_wait() {
