@@ -37,7 +37,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     ada.set("emails").add("ada@example.org").await?;
 
     let order = customers.edit("ada", add_milk).idempotency_key("order-42");
-    if order.report_repetition().await?.is_repeated {
+    if order.report_repetition().await?.is_repeated == Some(true) {
         println!("this order was placed before");
     }
     let ada = customers.get_or_default("ada").await?;

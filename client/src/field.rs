@@ -15,6 +15,7 @@
 //! In other formats, such as JSON, these types look like their contents.
 
 use std::cell::Cell;
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, btree_set};
 use std::ops::{AddAssign, Deref, DerefMut, SubAssign};
 use std::{fmt, slice, vec};
@@ -186,6 +187,12 @@ impl SubAssign<i64> for Counter {
 impl PartialEq<i64> for Counter {
     fn eq(&self, other: &i64) -> bool {
         self.0 == *other
+    }
+}
+
+impl PartialOrd<i64> for Counter {
+    fn partial_cmp(&self, other: &i64) -> Option<Ordering> {
+        self.0.partial_cmp(other)
     }
 }
 

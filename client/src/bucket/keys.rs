@@ -170,7 +170,7 @@ impl Keys {
         self.take_page().await?.into_iter().collect()
     }
 
-    /// Returns the remaining keys of a node's next page that has any, or `None` after the last page.
+    /// Returns the remaining keys of a node's next page that has any, or `None` at the end.
     ///
     /// # Errors
     /// As for [`try_next`](Keys::try_next).

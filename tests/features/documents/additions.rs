@@ -26,6 +26,16 @@ struct Player {
     scores: BTreeMap<u8, Counter>,
 }
 
+#[derive(Serialize, Deserialize)]
+struct Credits {
+    #[serde(default = "hundred")]
+    left: Counter,
+}
+
+fn hundred() -> Counter {
+    Counter(100)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_takes_additions_and_a_tolerant_closure_passes_them() -> anyhow::Result<()> {
     let (cluster, client) = cluster_with_orders().await?;
@@ -99,17 +109,20 @@ async fn an_addition_that_the_type_would_not_read_is_refused() -> anyhow::Result
     for (addition, reason) in [
         (ada.counter("vists").add(1), "`visits`"),
         (ada.counter("scores.1").add(1), "with `map`"),
-        (ada.counter("level").add(1), "needs a register"),
-        (ada.min("best").offer(1), "needs a max"),
+        (ada.counter("level").add(1), "`level` as a register"),
+        (ada.min("best").offer(1), "as a max"),
         (ada.set("friends").add("bob"), "`bob`"),
         (ada.set("friends").add(70_000), "70000"),
         (ada.map("scores").counter("ten").add(1), "`ten`"),
-        (ada.map("level").counter("1").add(1), "needs a register"),
+        (ada.map("level").counter("1").add(1), "as a register"),
     ] {
         let error = addition.await.err().context(reason)?;
         ensure!(error.kind() == ErrorKind::BadRequest, "{error}");
         ensure!(error.to_string().contains(reason), "{error}");
     }
+    let credits = client.documents::<Credits>("orders").at("ada");
+    let refused = credits.counter("left").add(1).await.err();
+    ensure!(refused.is_some_and(|error| error.to_string().contains("default")));
     ensure!(players.get("ada").await?.is_none());
     cluster.finish()
 }

@@ -124,22 +124,37 @@ async fn a_named_closure_applies_once_and_is_told_of_a_repetition() -> anyhow::R
         pay.idempotency_key("payment")
     };
     let refused = pay(500).report_repetition().await?;
-    ensure!(refused.value.is_err() && !refused.is_repeated);
-    ensure!(!pay(60).report_repetition().await?.is_repeated);
+    ensure!(refused.value.is_err() && refused.is_repeated == Some(false));
+    ensure!(pay(60).report_repetition().await?.is_repeated == Some(false));
     for amount in [60, 5, 0] {
         let again = pay(amount).report_repetition().await?;
-        ensure!(again.is_repeated && again.value.is_ok_and(|it| it.views == 60));
+        ensure!(again.is_repeated == Some(true) && again.value.is_ok_and(|it| it.views == 60));
         ensure!(pay(amount).await?.is_ok_and(|it| it.views == 60));
         let tolerant = pay(amount).allow_other_changes().await?;
         ensure!(tolerant.is_ok_and(|it| it.views == 60));
     }
-    for name in (0..20).map(|number| number.to_string()) {
+    // The second half of these calls leaves a silent first owner, and so has attempts in doubt.
+    let first = client.owners("orders", "17")[0].node;
+    let first = cluster.nodes().iter().find(|node| node.id() == first);
+    let first = first.context("no owner")?;
+    for number in 0..20 {
+        let name = number.to_string();
         let twin = |orders: &Documents<Order>| {
-            let edit = orders.edit("17", |order| order.revision += 1);
+            let edit = orders.edit("17", |order| {
+                if number >= 10 {
+                    first.signal(Signal::Stop).unwrap();
+                }
+                order.revision += 1;
+            });
             edit.idempotency_key(&name).report_repetition()
         };
         let (one, two) = tokio::try_join!(twin(&orders), twin(&other))?;
-        ensure!(!one.is_repeated || !two.is_repeated);
+        ensure!(
+            one.is_repeated
+                .zip(two.is_repeated)
+                .is_some_and(|(one, two)| one != two)
+        );
+        first.signal(Signal::Continue)?;
     }
     ensure!(revision(&orders).await? == 20);
 
@@ -151,9 +166,9 @@ async fn a_named_closure_applies_once_and_is_told_of_a_repetition() -> anyhow::R
         let text = std::rc::Rc::new(text);
         let of_value = values.update("k", |_| *text).idempotency_key("once");
         let of_strong = strong.update("k", |_| *text).idempotency_key("once");
-        ensure!(of_value.report_repetition().await?.is_repeated == is_repeated);
+        ensure!(of_value.report_repetition().await?.is_repeated != Some(!is_repeated));
         let updated = of_strong.report_repetition().await?;
-        ensure!(updated.is_repeated == is_repeated && updated.value.value == "first");
+        ensure!(updated.is_repeated != Some(!is_repeated) && updated.value.value == "first");
     }
     ensure!(values.get("k").await?.siblings() == ["first"]);
     cluster.finish()

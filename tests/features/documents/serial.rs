@@ -57,7 +57,7 @@ fn is_zero(counter: &Counter) -> bool {
 fn change(number: u8, account: &mut Account) {
     let small = number / CHANGES % 3;
     match number % CHANGES {
-        0 if account.balance >= Counter(10) => account.balance -= 10,
+        0 if account.balance >= 10 => account.balance -= 10,
         0 | 1 => account.balance += i64::from(small) * 5,
         2 => account.balance += account.credits.remove(&small).unwrap_or(0),
         3 => _ = account.credits.insert(small, 50 + account.points.get()),

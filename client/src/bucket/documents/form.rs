@@ -20,7 +20,7 @@ use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operation_id::of_update;
 use crate::operations::{Query, Ttl, WriteOptions};
-use wire::{Edit, Requirement, hash_of_value, no_change};
+use wire::{Edit, Outcome, Requirement, hash_of_value, no_change};
 
 /// One submission of a form.
 pub(super) struct Form<'a> {
@@ -95,6 +95,11 @@ impl Form<'_> {
         };
         // A resent claim would succeed without saving anything.
         let claimed = self.write_with(of_claim, claim).await;
+        let claimed = claimed.map_err(|error| match error.is_id_used() {
+            // The claim only poses as a retry, so no attempt of this form is in doubt.
+            true => error.with(|details| details.outcome = Outcome::NotApplied),
+            false => error,
+        });
         let claimed = claimed.map_err(Error::without_attachment)?;
         let KeyTarget { bucket, key, .. } = self.target;
         let of_edits = WriteOptions {

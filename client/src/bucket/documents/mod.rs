@@ -362,11 +362,12 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
         DocumentEdit::new(self.bucket.target(key), Box::new(change), Ok)
     }
 
-    /// Returns the write of a failed save, edit, addition or
-    /// [batch](DocumentBatch), with its operation id
-    /// and options. The change counts once, however often you resend it within 15 minutes. Returns
-    /// `None` if the error came before the write, or if a write that several edits have shared was not
-    /// applied. A new edit is safe then. The result of a resent batch has the context of the batch's lowest sort key.
+    /// Returns the write of a failed save, edit, addition or [batch](DocumentBatch), with its
+    /// operation id and options. The change counts once, however often you resend it within 15
+    /// minutes. The result of a resent batch has the context of the batch's lowest sort key.
+    ///
+    /// Returns `None` if the error came before the write, or if a write that several edits have
+    /// shared was not applied. A new edit is safe then.
     ///
     /// Once the owners that have left an attempt unanswered are back, the resent write succeeds, or
     /// fails as [`NotApplied`](crate::Outcome::NotApplied). A new edit is then safe too.

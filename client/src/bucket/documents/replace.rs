@@ -9,7 +9,7 @@ use crate::answers::{Found, MapState, Written};
 use crate::clock::Deadline;
 use crate::error::Error;
 use crate::key_target::{KeyTarget, OperationFuture};
-use crate::operations::rounds::{self, Ending, Identity};
+use crate::operations::rounds::{self, Ending};
 use crate::operations::{WriteOptions, quorum_and_ttl_options};
 
 /// The replacement of a document, which runs when awaited. It reads the key, and writes only if
@@ -45,7 +45,7 @@ impl IntoFuture for Replace {
             let turn = self.target.wait_for_turn(self.options.timeout).await?;
             let author = Replacement(wanted, self.read);
             let mut subject = DocumentRounds::new(self.target, self.options, None, author);
-            match rounds::run(&mut subject, &turn, Identity::Unnamed).await? {
+            match rounds::run(&mut subject, &turn).await?.value {
                 Ending::Applied(written) => Ok(written),
                 _ => unreachable!("a replacement never refuses, and has no name"),
             }

@@ -10,6 +10,7 @@ use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operations::rounds::{Landed, Step, Subject};
 use crate::operations::{Query, WriteOptions};
+use wire::no_change;
 
 /// Makes the change of one round.
 pub(super) trait Author: Send {
@@ -61,18 +62,19 @@ impl<A: Author> Subject for DocumentRounds<A> {
 
     async fn write(
         &mut self,
-        change: Change,
+        mut change: Change,
         deadline: Deadline,
     ) -> Result<Landed<Written>, Error> {
         let is_named = self.options.operation.is_some();
+        if is_named {
+            // No other call has these edits, so a node that recognises them has met this call.
+            change
+                .edits
+                .push(no_change(&fastrand::u64(..).to_be_bytes()));
+        }
         match self.send(change, deadline).await {
-            Ok(written) => Ok(match written.is_new() {
-                _ if !written.is_repeated() => Landed::Now(written),
-                Some(true) => Landed::Now(written),
-                Some(false) => Landed::Earlier,
-                None => Landed::Unsure(written),
-            }),
-            Err(error) if is_named && error.is_id_used() => Ok(Landed::Earlier),
+            Ok(written) => Ok(Landed::now(written)),
+            Err(error) if is_named && error.is_id_used() => Ok(Landed::EARLIER),
             Err(error) => Err(error),
         }
     }

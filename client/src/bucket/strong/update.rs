@@ -18,7 +18,7 @@ use crate::key_target::KeyTarget;
 use crate::operation_id::{of_idempotency_key, of_round};
 use crate::operations::Updated;
 use crate::operations::rounds::{
-    self, Closure, Ending, Identity, Landed, Subject, ValueAsker, ValueClosure, ValueEnding,
+    self, Closure, Ending, Landed, Subject, ValueAsker, ValueClosure, ValueEnding,
 };
 use wire::{
     FailureCode, OperationId, Outcome, Precondition, StrongAction, StrongResponse, StrongTtl,
@@ -28,8 +28,8 @@ use wire::{
 /// its write, the update starts again after a random pause.
 ///
 /// After an error, repeat the update with the error's [operation id](Error::operation) within 15
-/// minutes. The change then counts once, and a repeated update returns the current value, whatever its
-/// closure does. [`report_repetition`](Self::report_repetition) tells the two cases apart.
+/// minutes. The change then counts once, and a repeated update returns the current value, whatever
+/// its closure does. [`report_repetition`](Self::report_repetition) tells the two cases apart.
 ///
 /// If the key has a time to live, the update must choose [`keep_ttl`](Self::keep_ttl),
 /// [`ttl`](Self::ttl) or [`no_ttl`](Self::no_ttl). Otherwise it fails with the code
@@ -37,7 +37,6 @@ use wire::{
 #[must_use = "an update does nothing until it is awaited"]
 pub struct StrongUpdate<F, T = Bytes, O = Versioned<T>> {
     settings: Settings,
-    is_reported: bool,
     closure: ValueClosure<F, T, O, u64>,
 }
 
@@ -80,7 +79,6 @@ impl<F, T, O> StrongUpdate<F, T, O> {
                 may_remove_ttl: false,
                 timeout: LONGEST_UPDATE,
             },
-            is_reported: false,
             closure: ValueClosure::new(closure),
         }
     }
@@ -126,13 +124,11 @@ impl<F, T, O> StrongUpdate<F, T, O> {
     }
 
     /// Runs the update, and also tells whether an earlier call with the same
-    /// [idempotency key](Self::idempotency_key) or operation id has made the change. That costs
-    /// one more request.
+    /// [idempotency key](Self::idempotency_key) or operation id has made the change.
     ///
     /// # Errors
     /// As for the update.
     pub async fn report_repetition(mut self) -> Result<Updated<O>, Error> {
-        self.is_reported = true;
         poll_fn(|context| self.poll_rounds(context)).await
     }
 
@@ -149,7 +145,7 @@ impl<F, T, O> StrongUpdate<F, T, O> {
                 version: 0,
                 would_remove_ttl: false,
             };
-            Box::pin(rounds.run(Identity::of(operation.is_some(), self.is_reported)))
+            Box::pin(rounds.run())
         })
     }
 }
@@ -203,14 +199,19 @@ impl Subject for StrongRounds {
                 // This round is over, but a later one of an earlier call may have been applied.
                 (false, true) => continue,
                 (false, false) => Err(not_current(&self.settings.target, self.version, false)),
-                (true, false) => Ok(Landed::Now(self.version)),
-                (true, true) if is_only_attempt => Ok(Landed::Earlier),
-                (true, true) => Ok(Landed::Unsure(self.version)),
+                (true, true) if self.settings.operation.is_some() => Ok(Landed {
+                    written: None,
+                    is_repeated: is_only_attempt.then_some(true),
+                }),
+                (true, _) => Ok(Landed::now(self.version)),
             };
         }
     }
 
     async fn was_applied(&mut self, deadline: Deadline) -> Result<bool, Error> {
+        if self.settings.operation.is_none() {
+            return Ok(false);
+        }
         let impossible = (Bytes::new(), Precondition::Version(u64::MAX));
         match self.write(impossible, deadline).await {
             Err(error) if error.kind() == ErrorKind::NotCurrent => Ok(false),
@@ -229,13 +230,16 @@ impl Subject for StrongRounds {
 }
 
 impl StrongRounds {
-    async fn run(mut self, identity: Identity) -> Result<ValueEnding<u64>, Error> {
+    async fn run(mut self) -> Result<ValueEnding<u64>, Error> {
         let Settings {
             target, timeout, ..
         } = &self.settings;
         let turn = target.wait_for_turn(Some(*timeout)).await?;
-        match rounds::run(&mut self, &turn, identity).await? {
-            Ending::Refused if self.would_remove_ttl => Err(expiring_key(&self.settings.target)),
+        match rounds::run(&mut self, &turn).await? {
+            Updated {
+                value: Ending::Refused,
+                ..
+            } if self.would_remove_ttl => Err(expiring_key(&self.settings.target)),
             ending => Ok(ending),
         }
     }

@@ -31,7 +31,10 @@ pub struct Updated<T> {
     pub value: T,
     /// Whether another call with the same idempotency key or operation id was applied. This call
     /// has then changed nothing, even if its closure wanted another change.
-    pub is_repeated: bool,
+    ///
+    /// For a document, this is always known. For a value or a strong key, it is `None` if an answer
+    /// was lost, and the client's own retry has found the change made.
+    pub is_repeated: Option<bool>,
 }
 
 /// A key that is read, changed and written.
@@ -50,7 +53,8 @@ pub(crate) trait Subject: Send {
         deadline: Deadline,
     ) -> impl Step<Landed<Self::Written>>;
 
-    /// Finds out whether the operation was applied, by a write that cannot succeed.
+    /// Finds out whether the operation was applied, by a write that cannot succeed. One that the
+    /// program has not named never was.
     fn was_applied(&mut self, deadline: Deadline) -> impl Step<bool>;
 
     /// Reads the key after an earlier call has made the change.
@@ -64,52 +68,61 @@ impl<T, F: Future<Output = Result<T, Error>> + Send> Step<T> for F {}
 /// The value that a closure has made in its last run, or the call's output after a refusal.
 pub(crate) type LastRun<T, O> = Option<Result<ControlFlow<O, T>, Error>>;
 
-/// Which call has applied a write.
-pub(crate) enum Landed<W> {
-    Now(W),
-    Earlier,
-    /// An earlier call, or an attempt of this call whose answer was lost.
-    Unsure(W),
+/// A write that is applied, by this call or by an earlier one.
+pub(crate) struct Landed<W> {
+    /// `None` if the applied change may be another one than this call's.
+    pub(crate) written: Option<W>,
+    pub(crate) is_repeated: Option<bool>,
 }
 
+#[derive(Clone)]
 pub(crate) enum Ending<W, C> {
     Refused,
     Applied(W),
-    /// An earlier call has made the change, and the key now has this content.
+    /// An earlier call may have made the change, and the key now has this content.
     Repeated(C),
 }
 
-/// Whether the program has named an operation, so that another call may have applied it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Identity {
-    Unnamed,
-    Named,
-    /// The program also wants to know whether this call is a repetition.
-    Reported,
-}
+impl<W> Landed<W> {
+    pub(crate) const EARLIER: Self = Self {
+        written: None,
+        is_repeated: Some(true),
+    };
 
-impl Identity {
-    pub(crate) fn of(is_named: bool, is_reported: bool) -> Self {
-        match (is_named, is_reported) {
-            (false, _) => Self::Unnamed,
-            (true, false) => Self::Named,
-            (true, true) => Self::Reported,
+    pub(crate) fn now(written: W) -> Self {
+        Self {
+            written: Some(written),
+            is_repeated: Some(false),
         }
     }
 }
 
+impl<T> Updated<T> {
+    fn first(value: T) -> Self {
+        let is_repeated = Some(false);
+        Self { value, is_repeated }
+    }
+
+    /// Replaces the value by the result of `finish`.
+    pub(crate) fn finished<U>(
+        self,
+        finish: impl FnOnce(T) -> Result<U, Error>,
+    ) -> Result<Updated<U>, Error> {
+        let (value, is_repeated) = (finish(self.value)?, self.is_repeated);
+        Ok(Updated { value, is_repeated })
+    }
+}
+
+type Ended<S> = Updated<Ending<<S as Subject>::Written, <S as Subject>::Current>>;
+
 /// Runs rounds until one succeeds, or until the deadline of the turn.
-pub(crate) async fn run<S: Subject>(
-    subject: &mut S,
-    turn: &Turn,
-    identity: Identity,
-) -> Result<Ending<S::Written, S::Current>, Error> {
+pub(crate) async fn run<S: Subject>(subject: &mut S, turn: &Turn) -> Result<Ended<S>, Error> {
     let deadline = turn.deadline();
     let mut contention = Contention::new(turn.timeout());
     let mut last_conflict = None;
     loop {
         let left_before = deadline.left();
-        let error = match round(subject, identity, contention.conflicts() == 0, deadline).await {
+        let error = match round(subject, deadline).await {
             Ok(ending) => {
                 turn.handle_success();
                 return Ok(ending);
@@ -140,33 +153,20 @@ pub(crate) async fn run<S: Subject>(
     }
 }
 
-async fn round<S: Subject>(
-    subject: &mut S,
-    identity: Identity,
-    is_first: bool,
-    deadline: Deadline,
-) -> Result<Ending<S::Written, S::Current>, Error> {
-    let change = subject.plan(deadline).await?;
-    let must_ask = match identity {
-        Identity::Unnamed => false,
+async fn round<S: Subject>(subject: &mut S, deadline: Deadline) -> Result<Ended<S>, Error> {
+    let Landed {
+        written,
+        is_repeated,
+    } = match subject.plan(deadline).await? {
+        Some(change) => subject.write(change, deadline).await?,
         // The closure may refuse only because an earlier call has made its change.
-        Identity::Named => change.is_none(),
-        // After its own write, a call could not tell an earlier call from its own lost attempt.
-        Identity::Reported => change.is_none() || is_first,
+        None if subject.was_applied(deadline).await? => Landed::EARLIER,
+        None => return Ok(Updated::first(Ending::Refused)),
     };
-    if !(must_ask && subject.was_applied(deadline).await?) {
-        let Some(change) = change else {
-            return Ok(Ending::Refused);
-        };
-        match subject.write(change, deadline).await? {
-            Landed::Now(written) => return Ok(Ending::Applied(written)),
-            Landed::Unsure(written) if identity != Identity::Named => {
-                return Ok(Ending::Applied(written));
-            }
-            Landed::Unsure(_) | Landed::Earlier => {}
-        }
-    }
-    let current = subject.read_current(deadline).await;
     let applied = |error: Error| error.with(|details| details.outcome = Outcome::MaybeApplied);
-    current.map(Ending::Repeated).map_err(applied)
+    let value = match written {
+        Some(written) => Ending::Applied(written),
+        None => Ending::Repeated(subject.read_current(deadline).await.map_err(applied)?),
+    };
+    Ok(Updated { value, is_repeated })
 }

@@ -12,7 +12,8 @@ use crate::key_target::{KeyTarget, OperationFuture};
 /// Asks for the bytes that replace these siblings. The answer is `None` if the closure refuses.
 pub(crate) type ValueAsker = Asker<Vec<Bytes>, Option<Bytes>>;
 /// `W` describes the write, or the current value after a repetition.
-pub(crate) type ValueEnding<W> = Ending<W, (Vec<Bytes>, W)>;
+pub(crate) type ValueEnding<W> = Updated<Ending<W, Current<W>>>;
+type Current<W> = (Vec<Bytes>, W);
 /// The new value with its bytes, or the update's output if the closure refuses.
 pub(crate) type Changed<T, O> = Result<ControlFlow<O, (Bytes, T)>, Error>;
 
@@ -63,13 +64,12 @@ impl<F, T, O, W> ValueClosure<F, T, O, W> {
             *last = Some(changed.map(|changed| changed.map_continue(keep_bytes)));
             bytes
         }));
-        Poll::Ready(ending.and_then(|ending| self.finish(target, ending)))
+        Poll::Ready(ending?.finished(|ending| self.finish(target, ending)))
     }
 
-    fn finish(&mut self, target: &KeyTarget, ending: ValueEnding<W>) -> Result<Updated<O>, Error> {
+    fn finish(&mut self, target: &KeyTarget, ending: Ending<W, Current<W>>) -> Result<O, Error> {
         let closure = &mut self.closure;
-        let is_repeated = matches!(ending, Ending::Repeated(_));
-        let value = match (ending, self.last.take().transpose()) {
+        Ok(match (ending, self.last.take().transpose()) {
             (Ending::Repeated((siblings, written)), last) => {
                 let current = (closure.decode)(&mut closure.function, target, &siblings)?;
                 // If the key has been deleted since, only the unused value is left to return.
@@ -82,7 +82,6 @@ impl<F, T, O, W> ValueClosure<F, T, O, W> {
                 (closure.finish)(value, written)
             }
             _ => unreachable!("rounds end only as the closure's last answer says"),
-        };
-        Ok(Updated { value, is_repeated })
+        })
     }
 }

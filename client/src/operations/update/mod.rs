@@ -65,7 +65,6 @@ pub struct Update<F, T = (), O = Written> {
     target: KeyTarget,
     options: WriteOptions,
     r: Option<u8>,
-    is_reported: bool,
     closure: ValueClosure<F, T, O, Written>,
 }
 
@@ -75,7 +74,6 @@ impl<F, T, O> Update<F, T, O> {
             options: WriteOptions::new(target.client.profile()),
             target,
             r: None,
-            is_reported: false,
             closure: ValueClosure::new(closure),
         }
     }
@@ -97,13 +95,11 @@ impl<F, T, O> Update<F, T, O> {
     }
 
     /// Runs the update, and also tells whether an earlier call with the same
-    /// [idempotency key](Self::idempotency_key) or operation id has made the change. That costs
-    /// one more request.
+    /// [idempotency key](Self::idempotency_key) or operation id has made the change.
     ///
     /// # Errors
     /// As for the update.
     pub async fn report_repetition(mut self) -> Result<Updated<O>, Error> {
-        self.is_reported = true;
         poll_fn(|context| self.poll_rounds(context)).await
     }
 
@@ -115,7 +111,7 @@ impl<F, T, O> Update<F, T, O> {
                 r: self.r,
                 closure,
             };
-            Box::pin(rounds.run(self.is_reported))
+            Box::pin(rounds.run())
         })
     }
 }

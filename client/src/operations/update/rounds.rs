@@ -24,7 +24,7 @@ use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, SessionState};
 use crate::operation_id::of_update;
 use crate::operations::read::Query;
-use crate::operations::rounds::{self, Identity, Landed, Subject, ValueAsker, ValueEnding};
+use crate::operations::rounds::{self, Landed, Subject, ValueAsker, ValueEnding};
 use crate::operations::send::{Draft, WriteOptions};
 use crate::operations::ttl::Ttl;
 use crate::operations::write::{Plain, Write, buffer};
@@ -39,13 +39,13 @@ pub(super) struct ValueRounds {
 }
 
 impl ValueRounds {
-    pub(super) async fn run(mut self, is_reported: bool) -> Result<ValueEnding<Written>, Error> {
+    pub(super) async fn run(mut self) -> Result<ValueEnding<Written>, Error> {
         let turn = self.target.wait_for_turn(self.options.timeout).await?;
         let is_named = self.options.operation.is_some();
         if is_named && self.target.session.is_none() {
             self.target.session = Some(SessionState::new(Arc::clone(&self.target.client)));
         }
-        rounds::run(&mut self, &turn, Identity::of(is_named, is_reported)).await
+        rounds::run(&mut self, &turn).await
     }
 
     fn read(&self, deadline: Deadline) -> Query<Read> {
@@ -110,13 +110,16 @@ impl Subject for ValueRounds {
         let put = self.put(bytes.clone(), self.options_of(update), deadline);
         let put = in_place_of(put, &context).only_if_all(Vec::from_iter(guard));
         Ok(match put.await {
-            Ok(written) if named.is_none() => Landed::Now(written),
-            Ok(written) if written.is_new() == Some(false) => Landed::Earlier,
+            Ok(written) if named.is_none() => Landed::now(written),
+            Ok(written) if written.is_new() == Some(false) => Landed::EARLIER,
             // Whichever attempt was applied, it has written these bytes.
-            Ok(written) if written.is_repeated() => Landed::Now(written),
+            Ok(written) if written.is_repeated() => Landed {
+                written: Some(written),
+                is_repeated: None,
+            },
             // The first write has made the change, even if the second one fails.
-            Ok(written) => Landed::Now(self.rewrite(bytes, deadline).await.unwrap_or(written)),
-            Err(error) if named.is_some() && error.is_id_used() => Landed::Earlier,
+            Ok(written) => Landed::now(self.rewrite(bytes, deadline).await.unwrap_or(written)),
+            Err(error) if named.is_some() && error.is_id_used() => Landed::EARLIER,
             Err(error) => return Err(error.of_operation(update)),
         })
     }

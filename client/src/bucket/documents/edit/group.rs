@@ -16,7 +16,7 @@ use crate::call::Turn;
 use crate::clock::Deadline;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
-use crate::operations::rounds::{self, Asker, Ending, Identity};
+use crate::operations::rounds::{self, Asker, Ending, Updated};
 use wire::{Outcome, Requirement};
 
 /// A closure's answer to a draft.
@@ -42,13 +42,13 @@ struct Member {
 }
 
 enum Report {
-    Ended(EditEnding),
+    Ended(Box<Updated<EditEnding>>),
     Failed(Error),
     /// Nothing of this member was written, and it must run by itself.
     Alone,
 }
 
-pub(super) type EditEnding<W = ()> = Ending<W, Found<MapState>>;
+pub(super) type EditEnding = Ending<Written, Found<MapState>>;
 
 struct Group {
     members: Vec<Member>,
@@ -60,13 +60,12 @@ struct Group {
 /// Runs one edit, as the leader or as a member of a group.
 pub(super) async fn take_part(
     terms: Terms,
-    identity: Identity,
     closure: Asker<Draft, Verdict>,
-) -> Result<EditEnding, Error> {
+) -> Result<Updated<EditEnding>, Error> {
     let target = &terms.target;
     let timeout = target.timeout_or_default(terms.options.timeout);
     let mut deadline = target.deadline(Some(timeout));
-    let mut may_share = identity == Identity::Unnamed && target.session.is_none();
+    let mut may_share = terms.options.operation.is_none() && target.session.is_none();
     loop {
         let (report, mut reported) = oneshot::channel();
         let mut turn = target.enter_queue(Some(deadline.left()));
@@ -87,13 +86,13 @@ pub(super) async fn take_part(
                 if let Some(own) = turn.take_own_offer::<Offer>() {
                     waited?;
                     has_led = true;
-                    lead(&terms, identity, own, turn).await;
+                    lead(&terms, own, turn).await;
                 }
                 reported.await
             }
         };
         match report.unwrap_or_else(|_ended| Report::Failed(runtime_ended())) {
-            Report::Ended(ending) => return Ok(ending),
+            Report::Ended(ending) => return Ok(*ending),
             Report::Alone => (may_share, deadline) = (false, target.deadline(Some(timeout))),
             // The group had the deadline of its leader, which has waited longer.
             Report::Failed(error)
@@ -108,7 +107,7 @@ fn may_succeed_later(error: &Error) -> bool {
         && (error.is_retryable() || error.kind() == ErrorKind::NotCurrent)
 }
 
-async fn lead(terms: &Terms, identity: Identity, own: Offer, turn: Turn) {
+async fn lead(terms: &Terms, own: Offer, turn: Turn) {
     let agrees = |other: &Offer| {
         let both = own.terms.as_ref().zip(other.terms.as_ref());
         both.is_some_and(|(own, other)| own.agree_with(other))
@@ -116,7 +115,7 @@ async fn lead(terms: &Terms, identity: Identity, own: Offer, turn: Turn) {
     let others = turn.take_offers(LARGEST_GROUP - 1, agrees);
     let is_alone = others.is_empty();
     let mut requirements = Vec::from_iter(terms.must_exist.then_some(Requirement::Exists));
-    requirements.extend((identity != Identity::Unnamed).then_some(NEEDS_VOTES));
+    requirements.extend(terms.options.operation.map(|_| NEEDS_VOTES));
     let group = Group {
         members: Vec::from_iter([own].into_iter().chain(others).map(|offer| offer.member)),
         is_exact: terms.is_exact,
@@ -125,8 +124,8 @@ async fn lead(terms: &Terms, identity: Identity, own: Offer, turn: Turn) {
     let (target, options) = (terms.target.clone(), terms.options.clone());
     let mut subject = DocumentRounds::new(target, options, terms.r, group);
     let work = async move {
-        let result = rounds::run(&mut subject, &turn, identity).await;
-        subject.author.report(result.as_ref());
+        let result = rounds::run(&mut subject, &turn).await;
+        subject.author.report(&result);
     };
     if is_alone {
         work.await;
@@ -178,13 +177,11 @@ impl Author for Group {
 }
 
 impl Group {
-    fn report(self, result: Result<&EditEnding<Written>, &Error>) {
+    fn report(self, result: &Result<Updated<EditEnding>, Error>) {
         let is_shared = self.members.len() > 1;
         for member in self.members {
             let report = match result {
-                Ok(Ending::Refused) => Report::Ended(Ending::Refused),
-                Ok(Ending::Applied(_)) => Report::Ended(Ending::Applied(())),
-                Ok(Ending::Repeated(current)) => Report::Ended(Ending::Repeated(current.clone())),
+                Ok(ended) => Report::Ended(Box::new(ended.clone())),
                 Err(error) if is_shared => member.share_of(error),
                 Err(error) => Report::Failed(error.clone()),
             };

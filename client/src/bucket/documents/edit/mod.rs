@@ -17,7 +17,7 @@ use super::mapping::decode;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operation_id::{of_idempotency_key, of_update};
-use crate::operations::rounds::{Ending, Identity, LastRun, Running};
+use crate::operations::rounds::{Ending, LastRun, Running};
 use crate::operations::{Updated, WriteOptions, quorum_and_ttl_options};
 use group::{EditEnding, Verdict};
 use plan::{Draft, Terms};
@@ -48,9 +48,8 @@ pub struct DocumentEdit<'a, T, O = T> {
     terms: Terms,
     change: Change<'a, T, O>,
     finish: fn(T) -> O,
-    is_reported: bool,
     last: LastRun<T, O>,
-    running: Option<Running<Draft, Verdict, EditEnding>>,
+    running: Option<RunningEdit>,
 }
 
 /// What the closure of an [`edit`](super::Documents::edit) may return: nothing, or the `bool` or
@@ -68,6 +67,7 @@ impl Ignorable for () {}
 impl Ignorable for bool {}
 impl<T> Ignorable for Option<T> {}
 
+type RunningEdit = Running<Draft, Verdict, Updated<EditEnding>>;
 /// Breaks with the edit's output if the program refuses.
 type Change<'a, T, O> = Box<dyn FnMut(&mut T) -> ControlFlow<O> + Send + 'a>;
 
@@ -85,7 +85,6 @@ impl<'a, T: 'static, O> DocumentEdit<'a, T, O> {
             terms,
             change,
             finish,
-            is_reported: false,
             last: None,
             running: None,
         }
@@ -121,7 +120,8 @@ impl<'a, T: 'static, O> DocumentEdit<'a, T, O> {
     /// Names the edit with a string that the program chooses, such as an order number. Of all edits
     /// of this document with that name, one is applied within 15 minutes. The others change
     /// nothing and return the current document, whatever their closures do.
-    /// [`report_repetition`](Self::report_repetition) tells the two cases apart.
+    /// [`report_repetition`](Self::report_repetition) tells the two cases apart. If the document
+    /// has been deleted since, they fail with [`BadOperation`](ErrorKind::BadOperation).
     pub fn idempotency_key(self, name: &str) -> Self {
         let KeyTarget { bucket, key, .. } = &self.terms.target;
         let operation = of_update(of_idempotency_key(bucket, key, name), bucket, key);
@@ -138,13 +138,11 @@ impl<'a, T: 'static, O> DocumentEdit<'a, T, O> {
 
 impl<T: Serialize + DeserializeOwned, O> DocumentEdit<'_, T, O> {
     /// Runs the edit, and also tells whether an earlier call with the same
-    /// [idempotency key](Self::idempotency_key) or operation id has made the change. That costs
-    /// one more request.
+    /// [idempotency key](Self::idempotency_key) or operation id has made the change.
     ///
     /// # Errors
     /// As for the edit.
     pub async fn report_repetition(mut self) -> Result<Updated<O>, Error> {
-        self.is_reported = true;
         poll_fn(|context| self.poll_rounds(context)).await
     }
 
@@ -156,8 +154,7 @@ impl<T: Serialize + DeserializeOwned, O> DocumentEdit<'_, T, O> {
             ..
         } = self;
         let running = self.running.get_or_insert_with(|| {
-            let identity = Identity::of(terms.options.operation.is_some(), self.is_reported);
-            Running::new(|asker| Box::pin(group::take_part(terms.clone(), identity, asker)))
+            Running::new(|asker| Box::pin(group::take_part(terms.clone(), asker)))
         });
         let ending = ready!(running.poll(context, |draft| {
             let (verdict, result) = match draft.changed_by(terms, &mut *change) {
@@ -175,7 +172,7 @@ impl<T: Serialize + DeserializeOwned, O> DocumentEdit<'_, T, O> {
             verdict
         }));
         Poll::Ready(match ending {
-            Ok(ending) => self.result_of(ending),
+            Ok(ended) => ended.finished(|ending| self.result_of(ending)),
             Err(error) if error.kind() == ErrorKind::NotCurrent && self.terms.is_exact => {
                 Err(error.with(|details| details.message.push_str(OTHERS_ONLY_ADD)))
             }
@@ -183,21 +180,18 @@ impl<T: Serialize + DeserializeOwned, O> DocumentEdit<'_, T, O> {
         })
     }
 
-    fn result_of(&mut self, ending: EditEnding) -> Result<Updated<O>, Error> {
-        let is_repeated = matches!(ending, Ending::Repeated(_));
-        let value = match (ending, self.last.take()) {
+    fn result_of(&mut self, ending: EditEnding) -> Result<O, Error> {
+        Ok(match (ending, self.last.take()) {
             (Ending::Repeated(current), _) if !current.value().is_empty() => {
                 let current = decode(current.value());
                 (self.finish)(current.map_err(|it| it.into_error(&self.terms.target, "read"))?)
             }
-            // After a repetition on a document that is gone, only this value is left to return.
-            (_, Some(Ok(ControlFlow::Continue(value)))) => (self.finish)(value),
             (Ending::Repeated(_), _) => return Err(Error::applied_and_deleted()),
+            (_, Some(Ok(ControlFlow::Continue(value)))) => (self.finish)(value),
             (_, Some(Ok(ControlFlow::Break(refusal)))) => refusal,
             (_, Some(Err(error))) => return Err(error),
             (_, None) => unreachable!("rounds end only after the closure has answered"),
-        };
-        Ok(Updated { value, is_repeated })
+        })
     }
 }
 

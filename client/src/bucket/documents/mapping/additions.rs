@@ -59,7 +59,8 @@ impl Difference {
             .flat_map(|path| aliases.paths(path));
         let closed = Vec::from_iter(removals.chain(counters));
         let is_assignment = |edit: &Edit| matches!(edit.mutation, Mutation::Put(_));
-        if edits.len().max(closed.len()) >= MAX_EDITS {
+        // A time to live and an idempotency key each add an edit.
+        if edits.len().max(closed.len()) + 2 > MAX_EDITS {
             None
         } else if closed.is_empty() && !edits.iter().any(is_assignment) {
             Some(self.guards_of_entries(edits).collect())

@@ -9,8 +9,9 @@ use super::Path;
 use super::content::content;
 use super::edit_list::encoded;
 use super::encode::{Field, Leaf, field_at};
-use super::mismatch::{Mismatch, dotted};
+use super::mismatch::{Mismatch, NEEDS_KIND, dotted};
 use super::reading::Reader;
+use super::replacement::stores_nothing;
 use crate::answers::MapState;
 use wire::{Edit, Kind, Mutation};
 
@@ -59,7 +60,28 @@ fn shown(path: &Path, kind: Kind, mutation: &Mutation, read: Reader) -> Result<F
         kind,
         mutation,
     }]);
-    let reading = read(&map)?;
+    let reading = read(&map).map_err(|mismatch| match mismatch.reason.split_once(NEEDS_KIND) {
+        // The decoder's advice is for stored data.
+        Some((_, rest)) => {
+            let wanted = rest.split(';').next().unwrap_or_default();
+            let field = dotted(&mismatch.path);
+            Mismatch::new(format!(
+                "the type stores `{field}` as a {wanted}; use its method or `edit`"
+            ))
+        }
+        None => mismatch,
+    })?;
+    // A stored field replaces its default, instead of adding to it.
+    let blank = read(&MapState::with_empty_map(
+        &path[..path.len().saturating_sub(1)],
+    ))
+    .ok();
+    let default = blank.as_ref().and_then(|it| field_at(&it.fields, path));
+    if default.is_some_and(|it| !stores_nothing(it) && *it != Field::Counter(0)) {
+        return Err(Mismatch::new(
+            "the field's default is not zero or empty; change that default",
+        ));
+    }
     let field = field_at(&reading.fields, path).filter(|field| field.kind() == kind);
     field.cloned().ok_or_else(|| unknown(path, read))
 }

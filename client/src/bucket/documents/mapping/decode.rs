@@ -20,7 +20,7 @@ use super::Path;
 use super::aliases::{Aliases, Question, Shape};
 use super::encode::{Fields, encode, field_at, is_indivisible};
 use super::members::repair;
-use super::mismatch::{Mismatch, NEEDS_WHOLE};
+use super::mismatch::{Mismatch, NEEDS_KIND, NEEDS_WHOLE};
 use crate::answers::{FieldState, MapState};
 use crate::field::{WHOLE, kind_named};
 use wire::Kind;
@@ -189,7 +189,7 @@ impl<'a> Source<'a> {
     fn wrong_kind(self, wanted: Kind) -> Mismatch {
         match self {
             Self::Field([(found, _), ..], _) => Mismatch::new(format!(
-                "the field is a {found}, but its type needs a {wanted}; change the type or its name"
+                "the field is a {found}, {NEEDS_KIND}{wanted}; change the type or its name"
             )),
             _ => Mismatch::new("a document must be a struct with named fields, or a map"),
         }

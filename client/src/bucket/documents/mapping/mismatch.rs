@@ -87,6 +87,7 @@ impl From<serde_json::Error> for Mismatch {
 
 pub(super) const NO_DEFAULT: &str = "a concurrent delete can remove any field, so each needs a \
     default; add `#[serde(default)]` to the struct, or wrap the struct in `Whole<T>`";
+pub(super) const NEEDS_KIND: &str = "but its type needs a ";
 pub(super) const TWO_NAMES: &str =
     "the field is stored under two names; do not use `alias` beside `flatten`";
 pub(crate) const NEEDS_WHOLE: &str = "tagged or untagged enums, `flatten`, `Decimal` and other \
