@@ -259,10 +259,10 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
         }
         Rejected::NoVotes => refused(
             FailureKind::Unavailable,
-            "a conditional write needs the votes of most owners of its key, and an owner with a \
-             new disk votes only after it has heard all others; nothing was written: try again, \
-             and start any node that `starling status` shows as down; if most owners have lost \
-             their disks, see `starling ring accept-loss --help`",
+            "most owners of the key have not voted for this conditional write in time: they may be \
+             overloaded or down, or one has a new disk and waits for all others; nothing was \
+             written: try again, and see `starling status`, which names `ring accept-loss` if \
+             that is needed",
         ),
         Rejected::TimeUnknown => time_unknown(),
         Rejected::StillCopying => still_copying(),
