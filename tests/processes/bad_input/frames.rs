@@ -115,14 +115,20 @@ async fn a_frame_over_the_limit_closes_only_its_own_connection() -> anyhow::Resu
         (cluster.certificates().user(), Alpn::Client),
         (&node, Alpn::Peer),
     ] {
-        let raw = Raw::connect(&cluster, Some(files), alpn).await?;
-        let error = raw.send(vec![wire::VERSION; 9 * 1024 * 1024]).await;
-        let error = error.unwrap_err();
-        ensure!(
-            error.to_string().contains("lost") || error.to_string().contains("closed"),
-            "{error}"
-        );
-        let end = raw.connection.closed().await;
+        let end = loop {
+            let raw = Raw::connect(&cluster, Some(files), alpn).await?;
+            let error = raw.send(vec![wire::VERSION; 9 * 1024 * 1024]).await;
+            let error = error.unwrap_err().to_string();
+            ensure!(
+                error.contains("lost") || error.contains("closed"),
+                "{error}"
+            );
+            let end = raw.connection.closed().await;
+            // QUIC does not resend the packet with the reason, which a busy machine can drop.
+            if !end.to_string().contains("had dropped the connection") {
+                break end;
+            }
+        };
         ensure!(end.to_string().contains("exceeds the limit"), "{end}");
     }
     witness.assert_undisturbed().await?;

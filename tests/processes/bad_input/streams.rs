@@ -187,14 +187,19 @@ async fn open(connection: &quinn::Connection, bytes: &[u8]) -> anyhow::Result<Ve
 /// Writes bytes to a stream, finishes it, and returns the reason with which the node closes the
 /// connection.
 async fn answer_to(peer: &TestPeer, bytes: Vec<u8>) -> anyhow::Result<(CloseCode, String)> {
-    let connection = connect(peer).await?;
-    let Ok(mut streams) = open(&connection, &bytes).await else {
-        // The node closed the connection while the second stream was being opened.
-        return closed(&connection).await;
-    };
-    let (small, _) = streams.first_mut().context("two streams")?;
-    small.finish().ok();
-    closed(&connection).await
+    loop {
+        let connection = connect(peer).await?;
+        // The node may close the connection while the second stream is being opened.
+        let mut streams = open(&connection, &bytes).await.ok();
+        if let Some((small, _)) = streams.as_mut().and_then(|streams| streams.first_mut()) {
+            small.finish().ok();
+        }
+        let answer = closed(&connection).await;
+        // QUIC does not resend the packet with the reason, which a busy machine can drop.
+        if connection.close_reason() != Some(ConnectionError::Reset) {
+            return answer;
+        }
+    }
 }
 
 /// Waits until the node closes the connection. Returns the code and the reason.

@@ -89,8 +89,9 @@ async fn a_join_counts_the_vnodes_that_wait_for_their_turn() -> anyhow::Result<(
         return Ok(());
     };
     let large = visit.create("large", Kind::Value).await?;
-    for key in 0..64 {
-        let value = Vec::from_iter(std::iter::repeat_with(|| fastrand::u8(..)).take(500_000));
+    // With fewer keys, some partitions would be nearly empty, and be copied at once.
+    for key in 0..256 {
+        let value = Vec::from_iter(std::iter::repeat_with(|| fastrand::u8(..)).take(250_000));
         large.put(format!("k{key}"), value).await?;
     }
     visit.cluster.add("n2").await?;
@@ -107,7 +108,7 @@ async fn a_join_counts_the_vnodes_that_wait_for_their_turn() -> anyhow::Result<(
     };
     let left = number_before(" left to copy")?;
     ensure!(left >= number_before(" in this step")?, "{shown}");
-    // n2 gets 8 of the 16 partitions, and needs 20 s for each.
+    // n2 gets 8 of the 16 partitions, and needs about 40 s for each.
     ensure!((6..=8).contains(&left), "{shown}");
     visit.finish().await
 }
