@@ -290,7 +290,12 @@ async fn use_a_document(client: &starling::Client, key: &str) -> anyhow::Result<
 
     let accounts = client.documents::<Account>("accounts");
     accounts.edit(key, |account| account.visits += 1).await?;
-    accounts.edit(key, |account| account.age = 36).await?;
+    // Nodes of 0.7.0 do not know the conditions of these two writes.
+    let tolerant = accounts.edit(key, |account| account.age = 35);
+    tolerant.allow_other_changes().await?;
+    let mut account = accounts.get_or_default(key).await?;
+    account.age += 1;
+    account.save().await?;
     let reset = accounts.edit(key, |account| account.visits = Counter(0));
     ensure!(reset.await?.visits == 0);
     update_an_expiring_value(client, key).await?;
