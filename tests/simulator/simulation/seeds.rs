@@ -76,7 +76,8 @@ fn a_seed_always_gives_the_same_trace() {
 /// How many seeds always run, from 0.
 const SMALL_SEEDS: u64 = 5_000;
 const LARGE_SEEDS: u64 = 100;
-/// Large seeds for paths that the others miss: this one loses a session.
+/// Large seeds for paths that the others miss: the first loses a session, and the second has a key
+/// that is too large for a watcher, as one in thirty plans with `Watchers` and `SmallMessages` has.
 /// If a path is no longer taken, `make sim WORLD=large` prints seeds that take it. One in six plans
 /// with n = 1, `Sessions` and `MachineCrashes` loses a session.
-const SEEDS_OF_RARE_PATHS: [u64; 1] = [180];
+const SEEDS_OF_RARE_PATHS: [u64; 2] = [180, 391];
