@@ -25,7 +25,7 @@ pub struct KeyGroup {
     /// Identifies the group in the reply.
     pub number: usize,
     pub vnode: VnodeId,
-    /// The [hash](hash_of_clock) of that clock. `None` asks for the rows in any case.
+    /// The `hash_of_clock` of that clock. `None` asks for the rows in any case.
     pub clock: Option<u64>,
     /// The name of an archive that the sender has, and that the answer may leave out.
     pub archive: Option<u64>,
