@@ -20,11 +20,11 @@ use tree::Tree;
 
 pub use tree::Syntax;
 
-/// What the program's type makes of some bytes.
+/// The result of decoding an encoded value with the program's own type.
 pub(crate) struct ReadBack {
     /// The bytes [without aliases](without_aliases) that stand beside their names.
     pub(crate) bytes: Vec<u8>,
-    /// Whether they decode to the program's new value.
+    /// Whether the bytes decode to the program's new value.
     pub(crate) is_wanted: bool,
 }
 

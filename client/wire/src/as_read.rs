@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::Kind;
 
-/// What a read has shown of a map.
+/// A condition on a write: the map must still be as an earlier read has shown it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AsRead {
     /// The [hashes](hash_of_part) of all parts. The map must still have each of them, and must have

@@ -196,7 +196,7 @@ impl Member {
         self.report.send(report).ok();
     }
 
-    /// Returns what the failure of a shared write means for this member.
+    /// Returns the report that this caller gets when the group's shared write has failed.
     fn share_of(&self, error: &Error) -> Report {
         // An edit that is repeated under the id would pass for all the others.
         let error = error.clone().with(|details| details.operation = None);

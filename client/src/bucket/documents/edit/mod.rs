@@ -52,7 +52,7 @@ pub struct DocumentEdit<'a, T, O = T> {
     running: Option<RunningEdit>,
 }
 
-/// What the closure of an [`edit`](super::Documents::edit) may return: nothing, or the `bool` or
+/// The return type of an [`edit`](super::Documents::edit) closure: `()`, or the `bool` or
 /// `Option` of a collection's `insert` or `remove`. The edit ignores this value, so it must not be
 /// an error.
 #[diagnostic::on_unimplemented(

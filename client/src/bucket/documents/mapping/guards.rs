@@ -17,9 +17,9 @@ use wire::{Edit, Kind, Mutation, Requirement, hash_of_value, no_change};
 /// Which counters a write guards.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Counters {
-    /// Those that it takes to zero.
+    /// The counters that the write takes to zero.
     Zeroed,
-    /// All that it changes.
+    /// All counters that the write changes.
     Changed,
 }
 
