@@ -85,10 +85,11 @@ async fn back_up_under_faults(repository: &str) -> anyhow::Result<Promised> {
         .iter()
         .map(|round| round.acknowledged.load(SeqCst))
         .collect();
+    // The note also names any running node that has stalled for a second.
     cluster
         .run_line(&format!("backup create {repository}"))
         .await?
-        .expect(0, &["n2 did not answer"])?;
+        .expect(0, &[" n2", " did not answer"])?;
     let most: Vec<_> = rounds
         .iter()
         .map(|round| round.begun.load(SeqCst))
