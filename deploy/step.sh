@@ -43,6 +43,8 @@ if [ -n "$summary" ]; then
     {
         printf '%-32s %-6s %4s s %4s s of CPU\n' "$name" "$result" "$seconds" $((user + system))
         sed -n 's/^---- \(.*\) stdout ----$/    failed: \1/p' "$work/log" | sort -u
+        # A test prints its error after the logs of its nodes, where it is hard to find.
+        [ "$status" = 0 ] || grep -a '^Error: ' "$work/log" | cut -c 1-500 | sed 's/^/    /'
         sed -n 's/.*SKIPPED /    skipped: /p' "$work/log"
     } >>"$summary"
 fi
