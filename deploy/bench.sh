@@ -62,9 +62,14 @@ row '`put`, `wal`, one at a time' --workload put --keys 20000 --durability wal -
 mapfile -t nodes < <(pgrep --parent "$demo")
 "$(dirname "${BASH_SOURCE[0]}")/bench_redis.sh" "$starling" "${nodes[@]}"
 
-table 'YCSB, 20,000 records of 1,000 bytes'
+table 'YCSB, 20,000 records with ten fields of 100 bytes'
 for name in a b c d e f; do
-    row "${name^^}" --workload "ycsb-$name" --keys 20000 --value-size 1000B
+    row "${name^^}" --workload "ycsb-$name" --keys 20000
+done
+
+table 'Nested documents with 41 fields'
+for workload in order-create order-get; do
+    row "\`$workload\`" --workload "$workload" --keys 5000
 done
 
 for concurrency in 1 2 4 8 16 32 64 128 256; do

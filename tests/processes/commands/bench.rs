@@ -29,6 +29,36 @@ async fn a_benchmark_warns_of_gets_that_find_no_value() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_and_orders_are_documents_with_a_register_for_each_field() -> anyhow::Result<()> {
+    fn registers(record: &Value) -> usize {
+        (record.as_object()).map_or(1, |map| map.values().map(registers).sum())
+    }
+    let cluster = Cluster::start(one_node()).await?;
+    for (workload, fields) in [("ycsb-a", 10), ("order-create", 41), ("order-get", 41)] {
+        let line = format!("bench --workload {workload} --bucket {workload} --prefix k --keys 3");
+        // The second run recognises the data of the first.
+        for _ in 0..2 {
+            let output = cluster
+                .run_line(&format!("{line} --count 6 --json"))
+                .await?;
+            output.expect(0, &[])?;
+            let report: Value = serde_json::from_str(&output.out)?;
+            ensure!(
+                report["operations"] == 6 && report["not_found"] == 0,
+                "{report}"
+            );
+        }
+        let export = cluster
+            .run_line(&format!("export {workload} --records"))
+            .await?;
+        let first: Value = serde_json::from_str(export.out.lines().next().unwrap_or_default())?;
+        // A record also has its key.
+        ensure!(registers(&first) == fields + 1, "{first}");
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overwrites_leave_one_random_value_and_only_a_seed_repeats_the_keys() -> anyhow::Result<()>
 {
     let cluster = Cluster::start(in_memory()).await?;

@@ -195,8 +195,8 @@ impl OperationRunner<'_> {
     }
 }
 
-pub(super) const TAG: &str = "bench-tag";
-pub(super) const BODY: &str = "bench-body";
+const TAG: &str = "bench-tag";
+const BODY: &str = "bench-body";
 const INBOX: &str = "bench-inbox";
 /// Enough that the first pages are not all in a small cache.
 const TEAMS: u64 = 100;

@@ -10,13 +10,15 @@
 //! `preload` the data they need · `schedule` when operations start · `cpu` CPU time and memory of
 //! processes · `report` the result · `latency_log` the single latencies · `other_data` keys that
 //! a benchmark must not change · `distribution` the choice of keys · `ycsb` its workloads ·
-//! `documents` the workloads on documents and their index · `values` what is written.
+//! `documents` the workloads on documents and their index · `orders` those on large documents ·
+//! `values` what is written.
 
 mod cpu;
 mod distribution;
 mod documents;
 mod latency_log;
 mod operations;
+mod orders;
 mod other_data;
 mod preload;
 mod report;

@@ -33,6 +33,7 @@ impl OperationRunner<'_> {
     pub(super) async fn read(&mut self, key: String) -> Result<OperationResult, Error> {
         match self.benchmark.workload {
             ycsb!() => self.run_ycsb(true).await,
+            Workload::OrderCreate | Workload::OrderGet => self.read_order(key).await,
             documents!() => self.read_document(key).await,
             Workload::SetContains => self.contains(key).await,
             Workload::MapGet => self.read_field(key).await,
@@ -114,6 +115,8 @@ impl OperationRunner<'_> {
                 Ok(OperationResult::default())
             }
             ycsb!() => self.run_ycsb(false).await,
+            Workload::OrderCreate => self.create_order().await,
+            Workload::OrderGet => self.replace_order(key).await,
             documents!() => self.update_document(key).await,
             Workload::Overwrite => {
                 let value = self.benchmark.values.draw();
@@ -224,6 +227,8 @@ impl OperationRunner<'_> {
             | Workload::StrongPut
             | Workload::StrongGet
             | Workload::Watch
+            | Workload::OrderCreate
+            | Workload::OrderGet
             | ycsb!()
             | documents!()
             | Workload::Lock => {
@@ -404,7 +409,7 @@ fn element(number: u64) -> String {
     format!("{ELEMENT}{number:010}")
 }
 
-fn field(number: u64) -> String {
+pub(super) fn field(number: u64) -> String {
     format!("{FIELD}{number:010}")
 }
 

@@ -8,7 +8,6 @@ use anyhow::{Context, ensure};
 use tokio::task::JoinSet;
 
 use super::BenchOptions;
-use super::documents::{BODY, TAG};
 use super::operations::{ELEMENT, FIELD};
 use super::values::is_own_value;
 use super::worker::Benchmark;
@@ -25,7 +24,8 @@ pub(super) async fn check(
     let workload = options.workload;
     let is_named = options.bucket.is_some() && options.prefix.is_some();
     let only_reads = options.no_load && workload.is_read(99, options.reads);
-    let only_adds = matches!(workload.kind().of_keys(), Kind::Counter | Kind::Sketch);
+    let only_adds = matches!(workload.kind().of_keys(), Kind::Counter | Kind::Sketch)
+        || workload == Workload::OrderCreate;
     if !is_named || only_reads || only_adds || options.overwrite {
         return Ok(());
     }
@@ -99,7 +99,7 @@ async fn has_other_data(
 
 /// Whether a benchmark could have written this part of a key.
 fn is_own(edit: &Edit) -> bool {
-    if matches!(&edit.path[..], [name] if [TAG, BODY].map(str::as_bytes).contains(&&name[..])) {
+    if matches!(&edit.path[..], [name, ..] if name.starts_with(DOCUMENT_FIELD)) {
         return true;
     }
     let is_named = |name: &[u8], start: &str| {
@@ -118,5 +118,7 @@ fn is_own(edit: &Edit) -> bool {
         }
 }
 
+/// What the outermost fields of a benchmark's documents start with.
+const DOCUMENT_FIELD: &[u8] = b"bench-";
 /// Keys that are read at a time.
 const CONCURRENCY: usize = 64;

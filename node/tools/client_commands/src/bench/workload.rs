@@ -71,7 +71,11 @@ pub(super) enum Workload {
     /// Find twenty of --keys new documents by an index, mark them as done, and add as many. Each
     /// find and each write counts as one operation.
     FindQueue,
-    /// YCSB A: half reads, half updates.
+    /// Create typed, nested documents with 41 fields and 1 KB, each under a new key.
+    OrderCreate,
+    /// Read such documents.
+    OrderGet,
+    /// YCSB A: half reads, half updates. A record has ten fields of --value-size.
     YcsbA,
     /// YCSB B: 95 % reads, and updates.
     YcsbB,
@@ -134,10 +138,12 @@ impl Workload {
             | Self::MapIncrement
             | Self::MapGet
             | Self::MapRemove
+            | Self::OrderCreate
+            | Self::OrderGet
+            | ycsb!()
             | documents!() => Kind::Map,
             Self::HllAdd => Kind::Sketch,
             Self::ListPush => Kind::List,
-            ycsb!() => Kind::Register,
         })
     }
 
@@ -152,6 +158,7 @@ impl Workload {
             | Self::StrongGet => ("get", "put"),
             Self::Find | Self::FindPage | Self::FindQueue => ("find", "write"),
             Self::DocumentGet | Self::DocumentUpdate | Self::IndexedUpdate => ("get", "update"),
+            Self::OrderCreate | Self::OrderGet => ("get", "create"),
             Self::Lock => ("holder", "lock"),
             Self::Watch => ("get", "watch"),
             Self::Counter | Self::RateLimit | Self::MapIncrement => ("read", "incr"),
@@ -189,6 +196,7 @@ impl Workload {
             | Self::Find
             | Self::FindPage
             | Self::DocumentGet
+            | Self::OrderGet
             | Self::StrongGet => true,
             Self::YcsbA | Self::YcsbF => percentile < 50,
             Self::YcsbB | Self::YcsbD | Self::YcsbE => percentile < 95,
@@ -209,6 +217,7 @@ impl Workload {
             | Self::DocumentUpdate
             | Self::IndexedUpdate
             | Self::FindQueue
+            | Self::OrderCreate
             | Self::Lock => false,
         }
     }
@@ -249,6 +258,8 @@ impl Workload {
             | Self::Watch
             | ycsb!()
             | documents!()
+            | Self::OrderCreate
+            | Self::OrderGet
             | Self::Lock => KeyElements::default(),
         }
     }
@@ -267,7 +278,13 @@ impl Workload {
     pub(super) fn loads_keys(self) -> bool {
         matches!(
             self,
-            Self::Overwrite | Self::Get | Self::Mixed | Self::StrongGet | ycsb!() | documents!()
+            Self::Overwrite
+                | Self::Get
+                | Self::Mixed
+                | Self::StrongGet
+                | Self::OrderGet
+                | ycsb!()
+                | documents!()
         )
     }
 

@@ -1,11 +1,11 @@
 //! The operations of YCSB's core workloads (Cooper and others, 2010).
 //!
-//! A record is one register, so that concurrent updates leave one value, as in the stores that YCSB
-//! compares. For E, a partition key has [`PARTITION`] records in a row, and a scan ends with it.
+//! A record is a map of [`FIELDS`] registers. A read returns all, and an update assigns one.
+//! For E, a partition key has [`PARTITION`] records in a row, and a scan ends with it.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::operations::{ELEMENT, OperationResult, OperationRunner};
+use super::operations::{ELEMENT, OperationResult, OperationRunner, field};
 use super::worker::Benchmark;
 use super::workload::Workload;
 use starling::{Error, Key};
@@ -41,21 +41,28 @@ impl OperationRunner<'_> {
                 if workload == Workload::YcsbF {
                     self.read_record(number).await?;
                 }
-                self.write_record(number).await
+                let record = self.bucket.map(benchmark.record(number));
+                let register = record.register(field(self.random.u64(..FIELDS)));
+                self.send(register.set(benchmark.values.draw())).await
             }
         }
     }
 
     pub(super) async fn write_record(&self, number: u64) -> Result<OperationResult, Error> {
-        let register = self.bucket.register(self.benchmark.record(number));
-        self.send(register.set(self.benchmark.values.draw())).await
+        let record = self.bucket.map(self.benchmark.record(number));
+        let write = record.update(|map| {
+            for name in (0..FIELDS).map(field) {
+                map.register(name).set(self.benchmark.values.draw());
+            }
+        });
+        self.send(write).await
     }
 
     async fn read_record(&self, number: u64) -> Result<OperationResult, Error> {
-        let read = self.with_r(self.bucket.register(self.benchmark.record(number)).read());
+        let read = self.with_r(self.bucket.map(self.benchmark.record(number)).read());
         Ok(OperationResult {
             // Inserts finish out of order, so one of the newest may be missing for a moment.
-            is_not_found: read.await?.into_value().is_none() && number < self.benchmark.keys,
+            is_not_found: read.await?.value().is_empty() && number < self.benchmark.keys,
             ..OperationResult::default()
         })
     }
@@ -65,7 +72,7 @@ impl OperationRunner<'_> {
         let length = self.random.u32(1..=100);
         let scan = self
             .bucket
-            .scan_registers(&first.partition)
+            .scan_maps(&first.partition)
             .range(first.sort.to_vec()..);
         let mut scan = self.scan_with_r(scan.page_size(length));
         let mut elements = 0;
@@ -79,4 +86,5 @@ impl OperationRunner<'_> {
     }
 }
 
+const FIELDS: u64 = 10;
 const PARTITION: u64 = 10_000;
