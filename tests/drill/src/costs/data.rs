@@ -108,13 +108,15 @@ pub async fn fill<T, E: Into<anyhow::Error>, F: IntoFuture<Output = Result<T, E>
 }
 
 const CITIES: usize = 50;
-const BUCKETS: [(&str, Kind); 12] = [
+const BUCKETS: [(&str, Kind); 14] = [
     ("values", Kind::Value),
     ("series", Kind::Value),
     ("new-values", Kind::Value),
     ("orders", Kind::Map),
     ("chats", Kind::Map),
     ("new-orders", Kind::Map),
+    ("records", Kind::Map),
+    ("json", Kind::Value),
     ("maps", Kind::Map),
     ("sets", Kind::Set),
     ("lists", Kind::List),

@@ -6,6 +6,7 @@ mod client;
 mod commands;
 mod data;
 mod deletes;
+mod documents;
 mod front;
 mod gateway;
 mod meter;
@@ -37,6 +38,7 @@ pub async fn run(binary: &Path, directory: &Path, table: &Path) -> anyhow::Resul
         eprintln!("round {round} of {ROUNDS}");
         client::measure(&mut meter, &client).await?;
         deletes::measure(&mut meter, &client).await?;
+        documents::measure(&mut meter, &client).await?;
         gateway.measure(&mut meter).await?;
         front.measure(&mut meter).await?;
         commands::measure(&mut meter, &cluster).await?;
