@@ -29,6 +29,12 @@ pub trait Engine: Source + Debug + Send + Sync + 'static {
     /// miss that it is.
     fn has_in_memory(&self, row: &[u8]) -> bool;
 
+    /// Returns the number of rows with `from <= key < to`, if the range lies within a small key
+    /// that the engine has cached as a whole.
+    fn count_cached(&self, _from: &[u8], _to: &[u8]) -> Option<usize> {
+        None
+    }
+
     /// Makes all changes of `batch`, or none. They are visible at once, and durable only after the
     /// next [`Engine::barrier`].
     ///

@@ -250,6 +250,10 @@ impl Engine for RocksEngine {
         self.rows.contains(row)
     }
 
+    fn count_cached(&self, from: &[u8], to: &[u8]) -> Option<usize> {
+        self.rows.count(from, to)
+    }
+
     fn write(&self, batch: &WriteBatch) -> Result<(), StoreError> {
         if batch.is_empty() {
             return Ok(());

@@ -265,6 +265,11 @@ impl RowKey {
         self.prefix == prefix.0.len() && self.bytes.starts_with(&prefix.0)
     }
 
+    /// Whether both rows belong to the same key.
+    pub(crate) fn has_key_of(&self, other: &Self) -> bool {
+        self.bytes.get(..self.prefix) == other.bytes.get(..other.prefix)
+    }
+
     /// The leaf, which gives the type of the row's content.
     pub fn leaf(&self) -> Leaf {
         let code = self.bytes.get(self.leaf).copied();

@@ -44,17 +44,26 @@ impl Input {
         }
     }
 
-    /// Calls `visit` with the keys whose first rows a write scans.
-    pub fn visit_scanned_keys(&self, visit: impl FnMut(&KeyPrefix)) {
-        let Self::Write { command, .. } = self else {
-            return;
-        };
-        let is_scanned = |target: &&Target| {
-            let mut actions = target.edits.iter().map(|edit| &edit.action);
-            target.expiry.is_some() || target.has_condition() || actions.any(Action::is_of_range)
-        };
-        let targets = command.targets.iter().filter(is_scanned);
-        targets.map(|target| &target.prefix).for_each(visit);
+    /// Calls `visit` with the keys whose first rows a write scans, or in which the write changes so
+    /// many rows that a scan is cheaper than their lookups.
+    pub fn visit_scanned_keys(&self, mut visit: impl FnMut(&KeyPrefix)) {
+        if let Self::Write { command, .. } = self {
+            let is_scanned = |target: &&Target| {
+                let actions = || target.edits.iter().map(|edit| &edit.action);
+                target.expiry.is_some()
+                    || target.has_condition()
+                    || actions().any(Action::is_of_range)
+                    || actions().map(Action::rows).sum::<usize>() >= ROWS_PER_SCAN
+            };
+            let targets = command.targets.iter().filter(is_scanned);
+            targets.for_each(|target| visit(&target.prefix));
+        } else if let Self::Request { request, .. } = self
+            && let Some(replicate) = request.as_replicate()
+        {
+            let by_key = (replicate.changes).chunk_by(|a, b| a.event.row.has_key_of(&b.event.row));
+            let scanned = by_key.filter_map(|changes| changes.get(ROWS_PER_SCAN - 1));
+            scanned.for_each(|change| visit(&change.event.row.prefix()));
+        }
     }
 
     /// Prefetches the scanned keys and the written rows. Errors are ignored, since the vnode
@@ -104,6 +113,8 @@ pub(crate) fn rows_of_page(sync: &Sync, bits: QBits) -> Option<ReadAhead> {
     })
 }
 
+/// An iterator of the store costs about as much as the lookups of this many rows.
+const ROWS_PER_SCAN: usize = 4;
 /// Rows that another owner copies at a time.
 const ROWS_OF_PAGE: usize = 256;
 

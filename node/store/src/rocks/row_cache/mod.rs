@@ -10,10 +10,11 @@
 //! and a read whose value another owner sends. A read caches the whole row and its outline.
 
 mod small_keys;
+mod sorted_rows;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use quick_cache::sync::{Cache, DefaultLifecycle, GuardResult, PlaceholderGuard};
@@ -21,8 +22,10 @@ use quick_cache::{DefaultHashBuilder, Weighter};
 use smallvec::SmallVec;
 
 use super::options::LARGE_ROW;
-use protocol::keys::successor;
+use protocol::keys::{prefix_of, successor};
 use protocol::storage::{Keys, Outline, SourceError, Table, WriteBatch, decode_row};
+use small_keys::is_plain_value;
+use sorted_rows::{Change, SortedRows};
 
 /// Rows in their stored form, by their keys.
 #[derive(Debug)]
@@ -39,13 +42,37 @@ pub(super) struct RowCache {
 /// Most keys fit into their entry, which saves each lookup a cache miss of the processor.
 type Key = SmallVec<[u8; 56]>;
 
-/// A row or an outline in the cache.
+/// An entry of the cache.
 #[derive(Debug, Clone)]
 struct Cached {
-    /// `None` stands for a row that does not exist.
-    row: Option<Box<[u8]>>,
-    /// How many removals there had been when the row was read or written.
+    content: Content,
+    /// How many removals there had been when the content was read or written.
     removals: u64,
+}
+
+#[derive(Debug, Clone)]
+enum Content {
+    /// A row or an outline. `None` stands for a row that does not exist.
+    Row(Option<Box<[u8]>>),
+    /// All rows of a key.
+    SmallKey(Arc<SortedRows>),
+    /// A key that is too large. Once more of its rows are deleted, its size counts as unknown.
+    LargeKey { deletes_left: usize },
+}
+
+impl Cached {
+    fn of_row(row: Option<Box<[u8]>>, removals: u64) -> Self {
+        let content = Content::Row(row);
+        Self { content, removals }
+    }
+
+    /// The prefix of a key names no row.
+    fn into_row(self) -> Option<Vec<u8>> {
+        match self.content {
+            Content::Row(row) => row.map(Vec::from),
+            Content::SmallKey(_) | Content::LargeKey { .. } => None,
+        }
+    }
 }
 
 /// The result of looking for an entry.
@@ -125,8 +152,12 @@ struct Size;
 
 impl Weighter<Key, Cached> for Size {
     fn weight(&self, key: &Key, cached: &Cached) -> u64 {
-        let bytes = key.len() + cached.row.as_ref().map_or(0, |row| row.len()) + OVERHEAD;
-        u64::try_from(bytes).unwrap_or(u64::MAX)
+        let content = match &cached.content {
+            Content::Row(Some(row)) => row.len(),
+            Content::SmallKey(rows) => rows.memory(),
+            Content::Row(None) | Content::LargeKey { .. } => 0,
+        };
+        u64::try_from(key.len() + content + OVERHEAD).unwrap_or(u64::MAX)
     }
 }
 
@@ -163,7 +194,7 @@ impl RowCache {
 
     /// Does the cache have this row? It may have been removed since.
     pub(super) fn contains(&self, key: &[u8]) -> bool {
-        self.rows.contains_key(key)
+        self.small_key_of(key).is_some() || self.rows.contains_key(key)
     }
 
     /// Returns the outline of a large row that was read or written lately.
@@ -175,16 +206,27 @@ impl RowCache {
             .outlines
             .get(key)
             .filter(|cached| !self.removals.hide(key, cached))?;
-        Outline::decode(&cached.row?)
+        Outline::decode(&cached.into_row()?)
     }
 
     /// Records what was written to the database.
     pub(super) fn handle_write(&self, batch: &WriteBatch) {
         let removed = batch.removed().filter(|(table, _)| *table == Table::Data);
         removed.for_each(|(_, keys)| self.removals.add(keys.clone()));
-        let rows = batch.changes_of(Table::Data);
-        rows.for_each(|(key, row)| self.replace(key, row));
-        self.update_small_keys(batch);
+        let changes = Vec::from_iter(batch.changes_of(Table::Data));
+        let mut rest = &changes[..];
+        while let [(first, _), ..] = rest {
+            let key = prefix_of(first).filter(|_| self.has_keys.load(Ordering::SeqCst));
+            let is_of_key = |(row, _): &&Change<'_>| key.is_some_and(|key| row.starts_with(key));
+            let of_key;
+            (of_key, rest) = rest.split_at(rest.iter().take_while(is_of_key).count().max(1));
+            // All rows of one key change at once.
+            let whole = key.filter(|key| self.update_key(key, of_key));
+            for &(key, row) in of_key {
+                let is_in_key = whole.is_some_and(|whole| !is_plain_value(whole, key));
+                self.replace(key, row.filter(|row| !is_in_key || row.len() >= LARGE_ROW));
+            }
+        }
     }
 
     /// Returns a row from the cache, or reads it and keeps it there.
@@ -193,18 +235,21 @@ impl RowCache {
         key: &[u8],
         read: impl FnOnce() -> Result<Option<Vec<u8>>, SourceError>,
     ) -> Result<Option<Vec<u8>>, SourceError> {
+        if let Some(whole) = self.small_key_of(key) {
+            return Ok(whole.get(key).map(<[u8]>::to_vec));
+        }
         // This comes before the lookup. So a write that overtakes this read sees the flag, too.
         let has_outlines = self.has_outlines.load(Ordering::Relaxed);
         let is_removed = |cached: &Cached| self.removals.hide(key, cached);
         let place = match Self::look_up(&self.rows, key, is_removed) {
-            Lookup::Found(cached) => return Ok(cached.row.map(Vec::from)),
+            Lookup::Found(cached) => return Ok(cached.into_row()),
             Lookup::Missing(place) => place,
         };
         let outline = has_outlines.then(|| Self::look_up(&self.outlines, key, is_removed));
         let removals = self.removals.last();
         let row = read()?;
         // The insert fails if the row was written meanwhile.
-        let keep = |place: Place<'_>, row| drop(place.insert(Cached { row, removals }));
+        let keep = |place: Place<'_>, row| drop(place.insert(Cached::of_row(row, removals)));
         if let Some(place) = place.filter(|_| is_kept(row.as_deref())) {
             keep(place, row.as_deref().map(Into::into));
         }
@@ -239,12 +284,12 @@ impl RowCache {
         }
     }
 
-    /// Replaces a row. `None` stands for a deletion: that takes no place from rows in use.
+    /// Replaces a row. `None` only drops the old row, so a deletion takes no place from rows in use.
     fn replace(&self, key: &[u8], row: Option<&[u8]>) {
         let removals = self.removals.last();
         let set = |cache: &Cache<Key, Cached, Size>, row: Option<&[u8]>| match row.map(Box::from) {
             None => drop(cache.remove(key)),
-            row => cache.insert(Key::from_slice(key), Cached { row, removals }),
+            row => cache.insert(Key::from_slice(key), Cached::of_row(row, removals)),
         };
         let large = row.filter(|row| row.len() >= LARGE_ROW);
         set(&self.rows, row.filter(|_| large.is_none()));

@@ -215,7 +215,8 @@ impl Cached {
 
 fn row_of(key: u8, row: u8) -> Vec<u8> {
     let prefix = KeyPrefix::new(3, Token(1), BucketId(1), &[key], b"");
-    [prefix.as_bytes(), &[row]].concat()
+    // Odd rows have a part, so the cache keeps them only with their key.
+    [prefix.as_bytes(), &[row], &[0][..usize::from(row % 2)]].concat()
 }
 
 #[test]
@@ -270,5 +271,62 @@ fn scans_show_what_the_database_has_while_keys_grow_and_shrink() {
             reverse: random.bool(),
         };
         store.check(range, &WriteBatch::default());
+        let stored = store.rows.borrow().get(&from).cloned();
+        assert_eq!(store.cache.get(&from, || Ok(stored.clone())), Ok(stored));
     }
+}
+
+/// Returns a store that has scanned a key with so many rows, each of about 200 bytes.
+fn after_scan_of(rows: u16) -> Cached {
+    let (store, mut batch) = (Cached::new(), WriteBatch::default());
+    (0..rows).for_each(|row| batch.put(Table::Data, field(row), [0; 170]));
+    store.write(&batch);
+    scan_fields(&store);
+    store
+}
+
+fn field(number: u16) -> Vec<u8> {
+    [&row_of(1, 0)[..], &number.to_be_bytes()].concat()
+}
+
+fn scan_fields(store: &Cached) {
+    let range = KeyRange {
+        from: &field(0),
+        to: &field(1_000),
+        reverse: false,
+    };
+    store.check(range, &WriteBatch::default());
+}
+
+#[test]
+fn a_scanned_key_answers_for_each_of_its_rows_even_if_it_is_empty() {
+    for rows in [0, 100] {
+        let store = after_scan_of(rows);
+        let mut batch = WriteBatch::default();
+        batch.put(Table::Data, field(500), [1]);
+        store.write(&batch);
+        assert_eq!(store.cache.get(&field(500), unread), Ok(Some(vec![1])));
+        assert_eq!(store.cache.get(&field(501), unread), Ok(None));
+        assert_eq!(store.cache.count(&field(0), &field(500)), Some(rows.into()));
+        assert!(
+            !store.cache.rows.contains_key(&field(500)[..]),
+            "a second copy"
+        );
+    }
+}
+
+#[test]
+fn a_shrinking_queue_is_rarely_read_whole_and_is_cached_in_the_end() {
+    let store = after_scan_of(400);
+    let mut whole_scans = 0;
+    for row in 0..400 {
+        let mut batch = WriteBatch::default();
+        batch.delete(Table::Data, field(row));
+        store.write(&batch);
+        store.scans.set(0);
+        scan_fields(&store);
+        whole_scans += store.scans.get() / 2;
+    }
+    assert!(whole_scans < 20, "{whole_scans}");
+    assert_eq!(store.scans.get(), 0);
 }
