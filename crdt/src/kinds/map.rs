@@ -88,24 +88,20 @@ impl Path {
     /// Returns the common prefix of the suffixes of the field and all fields below it.
     #[must_use]
     pub fn prefix(&self) -> Vec<u8> {
+        self.prefix_after(&[], 1)
+    }
+
+    /// Returns `head` followed by the prefix, with room for `spare` more bytes.
+    fn prefix_after(&self, head: &[u8], spare: usize) -> Vec<u8> {
         let length: usize = self.names.iter().map(|name| name.len() + 3).sum();
-        let mut prefix = Vec::with_capacity(length + 1);
+        let mut prefix = Vec::with_capacity(head.len() + length + spare);
+        prefix.extend_from_slice(head);
         for name in &self.names {
             prefix.push(STEP);
             escape(name, &mut prefix);
             prefix.extend([ZERO, END]);
         }
         prefix
-    }
-
-    /// Returns the lengths that the [prefix](Self::prefix) has after the first name, after the
-    /// second, and so on.
-    pub fn ends(&self) -> impl Iterator<Item = usize> {
-        self.names.iter().scan(0, |end, name| {
-            let zeros = name.iter().filter(|&&byte| byte == ZERO).count();
-            *end += name.len() + zeros + 3;
-            Some(*end)
-        })
     }
 }
 
@@ -159,11 +155,36 @@ pub type Suffix<'a> = (Path, Leaf, &'a [u8]);
 /// ```
 #[must_use]
 pub fn encode_suffix(path: &Path, leaf: Leaf, part: &[u8]) -> Vec<u8> {
-    let mut suffix = path.prefix();
-    suffix.reserve_exact(part.len() + 1);
-    suffix.push(leaf.code());
-    suffix.extend_from_slice(part);
-    suffix
+    encode_after(&[], path, leaf, part)
+}
+
+/// Returns `head` followed by the [suffix](encode_suffix) of a row's key.
+#[must_use]
+pub fn encode_after(head: &[u8], path: &Path, leaf: Leaf, part: &[u8]) -> Vec<u8> {
+    let mut key = path.prefix_after(head, part.len() + 1);
+    key.push(leaf.code());
+    key.extend_from_slice(part);
+    key
+}
+
+/// Returns the offset at which each step of a valid suffix ends. Allocates nothing.
+pub fn step_ends(suffix: &[u8]) -> impl Iterator<Item = usize> {
+    let mut end = 0;
+    std::iter::from_fn(move || {
+        let rest = suffix.get(end..)?.strip_prefix(&[STEP])?;
+        // Within a name, each zero is followed by `ESCAPED`.
+        end += rest.windows(2).position(|pair| pair == [ZERO, END])? + 3;
+        Some(end)
+    })
+}
+
+/// Returns the name in one [step](step_ends) of a suffix.
+#[must_use]
+pub fn name_of_step(step: &[u8]) -> Vec<u8> {
+    match step {
+        [STEP, escaped @ .., ZERO, END] => unescape(escaped),
+        _ => Vec::new(),
+    }
 }
 
 /// Splits a suffix into its parts. Different parts have different suffixes.
@@ -173,7 +194,7 @@ pub fn encode_suffix(path: &Path, leaf: Leaf, part: &[u8]) -> Vec<u8> {
 /// path is too deep, or no row type has the code.
 pub fn decode_suffix(bytes: &[u8]) -> Result<Suffix<'_>, DecodeError> {
     let mut names = Vec::new();
-    let (leaf, part) = visit_path(bytes, |escaped| names.push(unescape(escaped)))?;
+    let (leaf, part) = visit_path(bytes, |escaped| names.push(unescape(escaped).into()))?;
     Ok((Path { names }, leaf, part))
 }
 
@@ -294,11 +315,11 @@ fn escaped_name<'a>(decoder: &mut Decoder<'a>) -> Result<&'a [u8], DecodeError> 
     }
 }
 
-fn unescape(escaped: &[u8]) -> Bytes {
+fn unescape(escaped: &[u8]) -> Vec<u8> {
     let mut name = escaped.to_vec();
     let mut follows_zero = false;
     name.retain(|&byte| !std::mem::replace(&mut follows_zero, byte == ZERO));
-    name.into()
+    name
 }
 
 const ZERO: u8 = 0;
@@ -313,7 +334,7 @@ mod tests {
     use proptest::sample::select;
 
     use super::{MAX_DEPTH, MAX_NAME, Path, PathError, decode_suffix, encode_suffix};
-    use super::{fields_from, leaf_range, range};
+    use super::{fields_from, leaf_range, name_of_step, range, step_ends};
     use crate::kinds::Leaf;
 
     /// Generates bytes close to the special ones, so that escapes, ends and separators meet.
@@ -337,6 +358,15 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn steps_hold_the_names(path in paths(), leaf in leaves(), part in bytes(0)) {
+            let suffix = encode_suffix(&path, leaf, &part);
+            let mut begin = 0;
+            let steps = step_ends(&suffix).map(|end| std::mem::replace(&mut begin, end)..end);
+            let names = Vec::from_iter(steps.map(|step| name_of_step(&suffix[step])));
+            prop_assert_eq!(names, path.names());
+        }
+
         #[test]
         fn encoding_round_trips(path in paths(), leaf in leaves(), part in bytes(0)) {
             let suffix = encode_suffix(&path, leaf, &part);

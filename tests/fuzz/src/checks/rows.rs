@@ -131,7 +131,12 @@ fn use_clock(clock: &Clock) {
 fn use_key(key: &RowKey) {
     let again = key.prefix().row_at(&key.path(), key.leaf(), key.part());
     assert_eq!(&again, key);
-    _ = black_box((key.to_string(), key.steps(), key.actor(), key.cleared()));
+    _ = black_box((
+        key.to_string(),
+        key.steps().count(),
+        key.actor(),
+        key.cleared(),
+    ));
     let describe = key.leaf().rules().describe_part;
     _ = black_box(describe.map(|describe| describe(key.part())));
 }

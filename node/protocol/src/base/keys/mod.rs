@@ -113,11 +113,11 @@ impl KeyPrefix {
 
     /// The key of a row in a field of a map.
     pub fn row_at(&self, path: &Path, leaf: Leaf, part: &[u8]) -> RowKey {
-        let suffix = map::encode_suffix(path, leaf, part);
+        let bytes = map::encode_after(&self.0, path, leaf, part);
         RowKey {
-            bytes: [&self.0[..], &suffix[..]].concat(),
             prefix: self.0.len(),
-            leaf: self.0.len() + suffix.len() - part.len() - 1,
+            leaf: bytes.len() - part.len() - 1,
+            bytes,
         }
     }
 
@@ -233,6 +233,15 @@ pub struct RowKey {
     leaf: usize,
 }
 
+/// A field of a map, as the keys of its rows name it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FieldOfRow<'a> {
+    /// The step of the path, which holds the field's escaped name.
+    pub(crate) step: &'a [u8],
+    /// `None` for a nested map, whose rows lie deeper.
+    pub(crate) leaf: Option<Leaf>,
+}
+
 impl RowKey {
     /// Decodes a row key from the store or from a peer.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
@@ -288,11 +297,19 @@ impl RowKey {
     }
 
     /// The range of bytes of each step of the path, outermost first.
-    pub fn steps(&self) -> Vec<ops::Range<usize>> {
-        let path = self.path();
+    pub fn steps(&self) -> impl Iterator<Item = ops::Range<usize>> {
+        let suffix = self.bytes.get(self.prefix..).unwrap_or_default();
         let mut begin = self.prefix;
-        let ends = path.ends().map(|end| self.prefix + end);
-        ends.map(|end| mem::replace(&mut begin, end)..end).collect()
+        let ends = map::step_ends(suffix).map(|end| self.prefix + end);
+        ends.map(move |end| mem::replace(&mut begin, end)..end)
+    }
+
+    /// The field that contains the row in the map at `depth`.
+    pub(crate) fn field_at(&self, depth: usize) -> Option<FieldOfRow<'_>> {
+        let step = self.steps().nth(depth)?;
+        let leaf = (step.end == self.leaf).then(|| self.leaf());
+        let step = self.bytes.get(step)?;
+        Some(FieldOfRow { step, leaf })
     }
 
     /// Whether the row is in a field of a map.

@@ -31,8 +31,7 @@ pub fn mark_keys(key: &RowKey) -> Vec<Vec<u8>> {
         return Vec::new();
     }
     let bytes = key.as_bytes();
-    let steps = key.steps().into_iter();
-    let entries = steps.filter_map(|step| {
+    let entries = key.steps().filter_map(|step| {
         let (map, rest) = bytes.split_at_checked(step.start)?;
         let hash = hash(map, bytes.get(step)?);
         (hash < MARKED_BELOW).then(|| [NAMES, map, &hash.to_be_bytes(), rest].concat())
@@ -74,13 +73,13 @@ pub fn name_of(key: &RowKey, depth: usize) -> Option<&[u8]> {
     if !is_shown(key) {
         return None;
     }
-    let end = key.steps().get(depth)?.end;
+    let end = key.steps().nth(depth)?.end;
     key.as_bytes().get(..end)
 }
 
 /// Returns the hash that decides whether the map at `depth` samples the row.
 pub fn hash_of(key: &RowKey, depth: usize) -> Option<u64> {
-    let step = key.steps().get(depth)?.clone();
+    let step = key.steps().nth(depth)?;
     let bytes = key.as_bytes();
     Some(hash(bytes.get(..step.start)?, bytes.get(step)?))
 }

@@ -55,7 +55,7 @@ impl PageCount {
         let length = match self.limit {
             PageLimit::Keys(_) => Some(key.prefix().as_bytes().len()),
             PageLimit::Fields { depth, .. } => {
-                key.steps().get(usize::from(depth)).map(|step| step.end)
+                key.steps().nth(usize::from(depth)).map(|step| step.end)
             }
         };
         if let Some(beginning) = length.and_then(|length| key.as_bytes().get(..length)) {

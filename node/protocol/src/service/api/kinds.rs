@@ -11,14 +11,14 @@ use serde_bytes::ByteBuf;
 
 use super::failure;
 use crate::base::fingerprint;
-use crate::base::keys::RowKey;
+use crate::base::keys::{FieldOfRow, RowKey};
 use crate::mutants::mutant;
 use common::time::Moment;
 use crdt::Row;
 use crdt::codec::DecodeError;
 use crdt::kinds::flag::{self, Wins};
 use crdt::kinds::hll::{self, Block};
-use crdt::kinds::{Leaf, bounded, counter, extremum, list, register, value};
+use crdt::kinds::{Leaf, bounded, counter, extremum, list, map, register, value};
 use wire::{Failure, Field, Item, Kind, NOTHING_SHOWN, Siblings, State};
 
 /// What the server knows of a kind.
@@ -212,24 +212,18 @@ pub(super) fn present<'a, 'b>(
     })
 }
 
-/// The name of a field, and the leaf of its rows. A nested map has no leaf: its rows lie deeper.
-type NameAndLeaf = (Vec<u8>, Option<Leaf>);
-
-/// Returns the fields of a map in the order of their names, then of their kinds.
-fn fields(query: StateQuery, rows: &[VisibleRow<'_>]) -> Result<Vec<Field>, Failure> {
-    let mut groups: BTreeMap<NameAndLeaf, Vec<VisibleRow<'_>>> = BTreeMap::new();
-    for (key, row) in rows {
-        let path = key.path();
-        let Some(name) = path.names().get(query.depth) else {
+/// Returns the fields of a map in the order of their names, then of their kinds. The rows must be
+/// sorted, in either direction, so that the rows of each field are adjacent.
+fn fields(query: StateQuery, mut rest: &[VisibleRow<'_>]) -> Result<Vec<Field>, Failure> {
+    let mut fields = Vec::with_capacity(rest.len().min(USUAL_FIELDS));
+    while let [(first, _), others @ ..] = rest {
+        let field = first.field_at(query.depth);
+        let is_same = |(key, _): &&VisibleRow<'_>| key.field_at(query.depth) == field;
+        let rows;
+        (rows, rest) = rest.split_at(1 + others.iter().take_while(is_same).count());
+        let Some(FieldOfRow { step, leaf }) = field else {
             continue;
         };
-        let is_nested = path.names().len() > query.depth + 1;
-        let leaf = (!is_nested).then(|| key.leaf());
-        let group = groups.entry((name.to_vec(), leaf)).or_default();
-        group.push((key, row.clone()));
-    }
-    let mut fields = Vec::with_capacity(groups.len());
-    for ((name, leaf), rows) in groups {
         let Some(kind) = leaf.map_or(Some(Kind::Map), kind_of) else {
             continue;
         };
@@ -239,14 +233,14 @@ fn fields(query: StateQuery, rows: &[VisibleRow<'_>]) -> Result<Vec<Field>, Fail
             depth,
             ..query
         };
-        let state = (kind_entry(kind).show)(of_field, &rows)?;
-        if exists(&state, &rows)? {
-            let name = ByteBuf::from(name);
+        let state = (kind_entry(kind).show)(of_field, rows)?;
+        if exists(&state, rows)? {
+            let name = ByteBuf::from(map::name_of_step(step));
             fields.push(Field {
                 name,
                 kind,
                 state,
-                is_default: shows_default(kind, &rows),
+                is_default: shows_default(kind, rows),
             });
         }
     }
@@ -352,3 +346,6 @@ fn items(_: StateQuery, rows: &[VisibleRow<'_>]) -> Result<State, Failure> {
     });
     Ok(State::List(items.collect()))
 }
+
+/// Room for the fields of most documents. A map of a few large sets must not get a slot per row.
+const USUAL_FIELDS: usize = 64;
