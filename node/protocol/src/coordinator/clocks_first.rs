@@ -9,10 +9,14 @@
 //! that peer's rows would add nothing to the join. The local read comes last, so that a write still
 //! in transit rarely forces the fallback.
 //!
+//! A slow peer is replaced by asking another one for its clock. Peers are slow above all when they
+//! are busy, so the fallback would double the work just when there is too much of it.
+//!
 //! Each version that is read must also be in the clock of every peer. Any other version may be
 //! unconfirmed (`unconfirmed.rs`), which only the rows of the peers can tell.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::base::messages::{ReadRows, RowsRead, Selection};
 use crate::coordinator::answer::answer;
@@ -36,53 +40,65 @@ pub(crate) struct ClocksFirst {
     fallback: Option<Box<Read>>,
     /// The peers whose clocks have not arrived.
     awaited: NodeSet,
-    /// The clocks received so far.
+    /// The peers that can replace an awaited one, best last.
+    spare: Vec<NodeId>,
+    /// The clocks received so far, and how many the read needs.
     clocks: Vec<Clock>,
+    needed: usize,
     own: Option<RowsRead>,
     /// The fallback must take over: an owner failed, is catching up, is too slow, or has events
     /// that this node lacks.
     has_failed: bool,
-    /// When the clocks must have arrived.
-    clocks_until: Time,
+    /// When to ask a spare peer, and whether that needs the budget of hedges.
+    hedge: (Time, bool),
+    ask_next_after: Duration,
+    /// When the fallback takes over.
     until: Time,
 }
 
 impl ClocksFirst {
-    /// Requests the clocks of the peers that `fallback` would read from. The fallback takes over at
-    /// `until` at the latest.
+    /// Requests the clocks of the peers that `fallback` would read from.
     pub(super) fn begin(
         now: Time,
         ticket: u64,
         operation: ReadOperation,
         fallback: Box<Read>,
-        until: Time,
+        ask_next_after: Duration,
         out: &mut Outbox,
     ) -> Self {
         let peers = fallback.outstanding().filter(|&node| node != out.node());
-        let awaited: NodeSet = peers.collect();
-        let request = ReadRows {
-            selection: Selection::nothing_of(operation.selection.bucket()),
-            whole_clock: true,
-            with_windows: false,
-            ..operation.request(None)
-        };
-        for peer in awaited.iter() {
-            out.read(now, ticket, peer, request.clone(), operation.deadline);
-        }
-        let until = until.min(operation.deadline);
-        Self {
-            // A clock is as cheap for a scan as for one key, so a hung peer gets no more time.
-            clocks_until: until.min(now.after(out.pace.hedge_delay())),
+        let peers = Vec::from_iter(peers);
+        let spare = Vec::from_iter(fallback.spare_owners().iter().rev().copied());
+        let mut read = Self {
             ticket,
             here: out.node(),
-            until,
+            awaited: NodeSet::default(),
+            clocks: Vec::new(),
+            needed: peers.len(),
+            own: None,
+            has_failed: peers.is_empty(),
+            // A clock is as cheap for a scan as for one key, so a hung peer gets no more time.
+            hedge: (now.after(out.pace.hedge_delay()), true),
+            ask_next_after,
+            // The fallback knows further ways, and needs time for them.
+            until: now.after(operation.deadline.since(now) / 2),
+            spare,
             operation,
             fallback: Some(fallback),
-            has_failed: awaited.is_empty(),
-            awaited,
-            clocks: Vec::new(),
-            own: None,
-        }
+        };
+        peers.into_iter().for_each(|peer| read.ask(now, peer, out));
+        read
+    }
+
+    fn ask(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
+        let request = ReadRows {
+            selection: Selection::nothing_of(self.operation.selection.bucket()),
+            whole_clock: true,
+            with_windows: false,
+            ..self.operation.request(None)
+        };
+        self.awaited.insert(peer);
+        out.read(now, self.ticket, peer, request, self.operation.deadline);
     }
 
     /// Handles an owner's reply, or its failure.
@@ -93,6 +109,11 @@ impl ClocksFirst {
         rows: Result<RowsRead, OperationError>,
         out: &mut Outbox,
     ) {
+        if from != self.here && !self.lacks_clocks() {
+            // The local read has begun without this peer.
+            self.awaited.remove(from);
+            return;
+        }
         let Some(rows) = rows.ok().filter(|rows| !rows.catching_up) else {
             self.has_failed = true;
             return;
@@ -102,7 +123,9 @@ impl ClocksFirst {
             self.own = Some(rows);
         } else if self.awaited.remove(from) {
             self.clocks.push(rows.clock);
-            if self.awaited.is_empty() {
+            if !self.lacks_clocks() {
+                // The other owners answer in place of a slow local disk.
+                self.until = self.until.min(now.after(self.ask_next_after));
                 let request = self.operation.request(None);
                 out.read(
                     now,
@@ -122,8 +145,26 @@ impl ClocksFirst {
     }
 
     /// Handles the expiry of the timer from [`ClocksFirst::poll_timeout`].
-    pub(super) fn handle_timeout(&mut self, now: Time) {
-        self.has_failed |= self.poll_timeout() <= now;
+    pub(super) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
+        self.has_failed |= self.until <= now;
+        let (at, needs_budget) = self.hedge;
+        let is_due = at <= now && self.lacks_clocks() && !self.has_failed;
+        let Some(&next) = self.spare.last().filter(|_| is_due) else {
+            return;
+        };
+        if needs_budget && !(out.pace).may_hedge(now.since_start(), self.awaited.iter(), next) {
+            let wait = out.pace.stall_timeout().min(self.ask_next_after);
+            self.hedge = (now.after(wait), false);
+            return;
+        }
+        out.hedged += u64::from(needs_budget);
+        self.hedge = (now.after(out.pace.hedge_delay()), true);
+        self.spare.pop();
+        self.ask(now, next, out);
+    }
+
+    fn lacks_clocks(&self) -> bool {
+        self.clocks.len() < self.needed
     }
 
     /// Returns the ordinary quorum read once the shortcut has failed.
@@ -155,10 +196,9 @@ impl ClocksFirst {
 
     /// Returns when to call [`ClocksFirst::handle_timeout`].
     pub(super) fn poll_timeout(&self) -> Time {
-        if self.awaited.is_empty() {
-            self.until
-        } else {
-            self.clocks_until
+        match self.lacks_clocks() && !self.spare.is_empty() {
+            true => self.until.min(self.hedge.0),
+            false => self.until,
         }
     }
 }

@@ -144,7 +144,7 @@ impl InFlight {
     /// Handles the expiry of the timer from [`InFlight::poll_timeout`].
     pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
         match self {
-            Self::ClocksFirst(read) => read.handle_timeout(now),
+            Self::ClocksFirst(read) => read.handle_timeout(now, out),
             Self::Read(read) => {
                 if let Some(next) = read.poll_hedge(now) {
                     let since_start = now.since_start();

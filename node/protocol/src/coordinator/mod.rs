@@ -282,11 +282,12 @@ impl Coordinator {
             ClientOperation::Poll(operation) => {
                 return self.begin_poll(now.time, ticket, operation, &owners, &reachable);
             }
-            ClientOperation::Read(operation) if operation.asks_clocks_first() => {
+            ClientOperation::Read(operation)
+                if operation.asks_clocks_first() && !owners.spans_regions() =>
+            {
                 let read = Box::new(self.read(now.time, operation.clone(), reachable, owners));
-                let until = now.time.after(self.config.ask_next_after);
-                let out = &mut self.outbox;
-                let first = ClocksFirst::begin(now.time, ticket, operation, read, until, out);
+                let (wait, out) = (self.config.ask_next_after, &mut self.outbox);
+                let first = ClocksFirst::begin(now.time, ticket, operation, read, wait, out);
                 InFlight::ClocksFirst(Box::new(first))
             }
             ClientOperation::Read(operation) => {

@@ -159,7 +159,10 @@ impl Outbox {
         }
         let timed_from = match read.selection {
             // A read that must be durable also waits for the disk.
-            Selection::Key(_) | Selection::Row(_) => Some(now).filter(|_| read.durable.is_none()),
+            _ if read.durable.is_some() => None,
+            // A clock alone is as quick as one row.
+            _ if read.selection.is_empty() => Some(now),
+            Selection::Key(_) | Selection::Row(_) => Some(now),
             // The duration of a page depends on its size more than on the peer.
             Selection::Range(_)
             | Selection::Page(..)

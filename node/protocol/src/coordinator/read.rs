@@ -312,6 +312,11 @@ impl Read {
         self.outstanding.iter()
     }
 
+    /// Returns the owners that have not been asked, best first.
+    pub(super) fn spare_owners(&self) -> &[NodeId] {
+        self.owners.get(self.asked..).unwrap_or_default()
+    }
+
     /// Sends the hedge if the budget allows. Otherwise postpones the hedge until the outstanding
     /// owners count as stalled, when hedging is free.
     pub(crate) fn handle_hedge(&mut self, now: Time, is_allowed: bool, pace: &LatencyTracker) {

@@ -47,13 +47,33 @@ fn a_get_does_not_show_a_version_that_only_the_coordinator_has() {
 }
 
 #[test]
-fn a_late_clock_is_not_taken_for_the_rows_of_its_peer() {
+fn a_slow_peer_is_replaced_by_the_clock_of_another() {
     let mut harness = begun(&[]);
     harness.pass(50);
+    let (spare, _) = harness.open[1];
+    harness.answer(51, &[spare]);
+    assert_eq!((harness.answered, harness.open.len()), (1, 1));
+}
+
+#[test]
+fn slow_peers_are_not_asked_for_rows() {
+    let mut harness = begun(&[]);
+    (1..200).for_each(|ms| harness.pass(ms));
+    assert_eq!(harness.open.len(), OTHERS.len());
+    harness.answer(200, &OTHERS);
+    assert_eq!((harness.answered, harness.open.len()), (1, 0));
+}
+
+#[test]
+fn a_late_clock_is_not_taken_for_the_rows_of_its_peer() {
+    let mut harness = begun(&OTHERS);
+    harness.pass(50);
+    let (spare, _) = harness.open[1];
+    harness.answer(51, &[spare]);
     let for_rows = harness.open.split_off(1);
-    harness.answer(51, &OTHERS);
+    harness.answer(52, &OTHERS);
     assert_eq!(harness.answered, 0);
     harness.open = for_rows;
-    harness.answer(52, &OTHERS);
+    harness.answer(53, &OTHERS);
     assert_eq!(harness.answered, 1);
 }
