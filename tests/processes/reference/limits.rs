@@ -335,8 +335,9 @@ fn nodes() -> Vec<Row> {
         ),
         (
             "memory for client reads in flight at a node",
-            "32 MiB".to_owned(),
-            "Further reads wait; beyond 4,096 of them, `Overloaded`",
+            "a quarter of the cache, from 32 to 256 MiB".to_owned(),
+            "Further reads wait; beyond 4,096 of them, `Overloaded`. Pages for other nodes may \
+             take half as much again",
         ),
         (
             "connections of a node",

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use protocol::access::Requester;
 use protocol::coordinator::OperationResult;
+use protocol::keys::KeyPrefix;
+use protocol::messages::Selection;
 use protocol::server::{Client, RowCache};
 use wire::Role;
 
@@ -22,6 +24,16 @@ pub(crate) struct TestClient<T> {
 pub(crate) struct NoCache;
 
 impl RowCache for NoCache {}
+
+/// Calls half of the keys costly, as if they had many rows or were not cached.
+pub(crate) struct HalfCache;
+
+impl RowCache for HalfCache {
+    fn is_costly(&self, selection: &Selection) -> bool {
+        let sum = |key: KeyPrefix| key.as_bytes().iter().fold(0, |sum, byte| sum ^ byte);
+        selection.key().is_some_and(|key| sum(key) % 2 == 0)
+    }
+}
 
 impl<T> TestClient<T> {
     pub(crate) fn new(requester: Requester, ticket: u64, asked: Option<T>) -> Self {

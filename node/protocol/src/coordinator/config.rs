@@ -23,6 +23,9 @@ pub struct CoordinatorConfig {
     /// The most operations in flight; more are refused as overload. Usually the limit is lower: see
     /// the coordinator's admission control. Default 16,384.
     pub operations: usize,
+    /// The bytes that the reads of clients may take together. The pages that peers ask for may take
+    /// half as many again. Default 32 MiB: more than a connection has on its way at one time.
+    pub read_bytes: usize,
 }
 
 impl Default for CoordinatorConfig {
@@ -34,6 +37,7 @@ impl Default for CoordinatorConfig {
             bodies_up_to: 4 << 10,
             backlog_events: 256,
             operations: 16_384,
+            read_bytes: 32 << 20,
         }
     }
 }

@@ -7,8 +7,8 @@
 //!
 //! Each owner reads the rows and its clock atomically: with a clock newer than the row, a new write
 //! would look deleted. Only one owner sends a value above 4 KiB; the others name its version
-//! (`large_values.rs`). One owner counts a collection alone, and reads a row that is not in its
-//! cache alone, if the clocks of the others show nothing new (`clocks_first.rs`).
+//! (`large_values.rs`). One owner reads alone if the rows are many or not in its cache, and the
+//! clocks of the others show nothing new (`clocks_first.rs`).
 //!
 //! If the rows differ, the answer may have to wait until the owners have compared them
 //! (`unconfirmed.rs`).

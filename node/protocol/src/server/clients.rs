@@ -7,7 +7,7 @@ use super::accounts::{Account, Judgement};
 use super::intake::Charge;
 use super::{Effect, Server};
 use crate::base::certainty::Certainty;
-use crate::base::keys::RowKey;
+use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationResult};
 use crate::service::access::Requester;
 use crate::service::api::{Accepted, NodeTask, ResponseFormat, encode_response};
@@ -36,14 +36,14 @@ pub trait Client {
 
 /// Knows which rows the store has in memory. By default nothing is known.
 pub trait RowCache {
-    /// Returns true if the row is not cached, so a read may need the disk.
-    fn lacks(&self, _row: &RowKey) -> bool {
+    /// Returns true if the rows are many or not cached, so that reading them costs an owner much
+    /// more than reading its clock.
+    fn is_costly(&self, _selection: &Selection) -> bool {
         false
     }
 
-    /// Returns true if the row is cached, and no larger than
-    /// [`SMALL_RESPONSE`](super::SMALL_RESPONSE).
-    fn has_small(&self, _row: &RowKey) -> bool {
+    /// Returns true if the rows are cached, and take only some KiB.
+    fn has_small(&self, _selection: &Selection) -> bool {
         false
     }
 }

@@ -9,11 +9,11 @@
 use std::time::Duration;
 
 use super::clients::RequestKind;
+use super::read_memory::Waiting;
 use super::scheduler::{Decision, Demand};
 use super::{Client, MAX_COMPACTION_LAG, RowCache, Server};
 use crate::base::cost::Cost;
 use crate::base::keys::token_of;
-use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationError};
 use common::time::{Moment, Time};
 
@@ -30,9 +30,9 @@ impl<C: Client, P> Server<C, P> {
         self.compaction_lag.own = level.min(MAX_COMPACTION_LAG);
     }
 
-    /// Returns the bytes that the reads and writes of clients hold or have reserved.
+    /// Returns the bytes that reads and writes hold or have reserved.
     pub fn request_memory(&self) -> usize {
-        self.write_memory + self.read_memory.used()
+        self.write_memory + self.read_memory.used() + self.pages_for_peers.used()
     }
 
     /// Returns whether an operation is background work that has begun beside live traffic.
@@ -75,11 +75,9 @@ impl<C: Client, P> Server<C, P> {
             pending.charge.is_live = true;
             self.scheduler.begin_live(now.time);
         }
-        if let ClientOperation::Read(read) = &mut operation
-            && let Selection::Row(row) = &read.selection
-        {
+        if let ClientOperation::Read(read) = &mut operation {
             // Owners cache much the same rows, so a miss here predicts disk reads at the others.
-            read.is_costly |= read.r > 1 && cache.lacks(row);
+            read.is_costly |= read.r > 1 && cache.is_costly(&read.selection);
         }
         if !is_background && lag == 0 && (!is_write || self.scheduler.is_empty()) {
             return self.begin_within_memory(now, ticket, operation, cache);
@@ -135,28 +133,32 @@ impl<C: Client, P> Server<C, P> {
         operation: ClientOperation,
         cache: &impl RowCache,
     ) {
-        if !matches!(
-            operation,
-            ClientOperation::Read(_) | ClientOperation::ReadMany(_)
-        ) {
-            return self.coordinate(now, ticket, operation);
-        }
+        let (bytes, selection) = match &operation {
+            ClientOperation::Read(read) => (read.selection.most_bytes(), Some(&read.selection)),
+            ClientOperation::ReadMany(_) => (wire::MAX_MESSAGE, None),
+            ClientOperation::Write(_)
+            | ClientOperation::Strong(_)
+            | ClientOperation::Inspect(_)
+            | ClientOperation::Poll(_) => return self.coordinate(now, ticket, operation),
+        };
         // Small rows that are in use do not queue behind large ones.
-        if self.read_memory.try_begin(ticket)
-            || matches!(&operation, ClientOperation::Read(read)
-                if matches!(&read.selection, Selection::Row(row) if cache.has_small(row)))
+        if self.read_memory.try_begin(ticket, bytes)
+            || selection.is_some_and(|selection| cache.has_small(selection))
         {
             return self.coordinate(now, ticket, operation);
         }
         let connection = self
             .client_mut(ticket)
             .map_or(0, |client| client.connection());
-        let refused = operation.refused(self.here.node, OperationError::Overloaded);
-        if !self
-            .read_memory
-            .wait(connection, ticket, operation.deadline(), operation)
-        {
-            self.finish(now.time, ticket, refused);
+        let read = Waiting {
+            client: connection,
+            ticket,
+            bytes,
+            deadline: operation.deadline(),
+            read: operation,
+        };
+        if let Err(operation) = self.read_memory.wait(read) {
+            self.refuse_as_overload(now.time, ticket, &operation);
         }
     }
 

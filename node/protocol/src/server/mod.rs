@@ -63,6 +63,7 @@ use rustc_hash::FxHashMap;
 
 use crate::base::keys::DroppedBuckets;
 use crate::coordinator::{self, ClientOperation, Coordinator, CoordinatorConfig};
+use crate::node::batch::Input;
 use crate::node::shards::Shard;
 use crate::service::api::ClientApi;
 use crate::service::cluster::Hello;
@@ -105,6 +106,7 @@ pub struct Server<C, P> {
     /// The clients that wait for the knock at each peer. Their connections limit their number.
     knocks: BTreeMap<NodeId, Vec<WaitingClient<C>>>,
     read_memory: ReadMemory<ClientOperation>,
+    pages_for_peers: ReadMemory<Input>,
     /// The bytes of the writes among the operations, and their limit.
     write_memory: usize,
     write_budget: usize,
@@ -154,6 +156,7 @@ impl<C: Client, P> Server<C, P> {
     /// Creates a server, which refuses all requests until the agreed state arrives.
     pub fn new(now: Time, setup: ServerSetup) -> Self {
         let node = setup.here.node;
+        let read_bytes = setup.coordinator.read_bytes;
         let control_plane = |control| Box::new(ControlPlane::new(now, control, setup.shard));
         Self {
             here: setup.here,
@@ -163,7 +166,8 @@ impl<C: Client, P> Server<C, P> {
             operations: FxHashMap::default(),
             finds: FxHashMap::default(),
             knocks: BTreeMap::new(),
-            read_memory: ReadMemory::new(setup.shard.count()),
+            read_memory: ReadMemory::new(read_bytes),
+            pages_for_peers: ReadMemory::new(read_bytes / 2),
             write_memory: 0,
             write_budget: intake::write_budget(setup.shard.count()),
             scheduler: scheduler::Scheduler::default(),
@@ -193,6 +197,8 @@ impl<C: Client, P> Server<C, P> {
                 self.handle_coordinator_effect(now, effect);
             } else if let Some((ticket, read)) = self.read_memory.poll_read(now.time) {
                 self.coordinate(now, ticket, read);
+            } else if let Some((_, read)) = self.pages_for_peers.poll_read(now.time) {
+                self.begin_read(now, read);
             } else if let Some((ticket, decision)) = self.scheduler.poll(now.time) {
                 self.resume(now, ticket, decision);
             } else if !self.confirm_ring(now) {
@@ -207,6 +213,7 @@ impl<C: Client, P> Server<C, P> {
         let timeouts = [
             self.coordinator.poll_timeout(),
             self.read_memory.poll_timeout(now),
+            self.pages_for_peers.poll_timeout(now),
             self.scheduler.poll_timeout(),
             self.control_plane
                 .as_ref()

@@ -135,7 +135,9 @@ impl<C: Client, P> Server<C, P> {
         match caller {
             Caller::Coordinator(call) => {
                 let reply = reply.and_then(NodeReply::into_replica);
+                // A clock without rows does not tell how much the read will take.
                 if let Some(PeerReply::Rows(rows)) = &reply
+                    && !rows.rows.is_empty()
                     && let Some(ticket) = self.coordinator.operation_of(call)
                 {
                     self.count_memory(ticket, rows);

@@ -1,13 +1,13 @@
-//! Bounds the memory that the reads of clients take together.
+//! Bounds the memory that reads take together.
 //!
 //! ```text
 //!   waits ──> begun ──────────> its rows are here ──> answered ──────────> delivered
-//!   nothing   a largest value   their bytes           the response, for a second at most
+//!   nothing   a largest reply   their bytes           the response, for a second at most
 //! ```
 //!
-//! A read begins only while the others count for less than the limit. It waits before the
-//! coordinator, so no other owner is asked for it meanwhile. Reads for other nodes never wait here:
-//! their coordinators have counted them, and two nodes would wait for each other.
+//! A read begins only while the others count for less than the limit. A client's read waits
+//! before the coordinator, so no other owner is asked for it meanwhile. The pages that peers ask
+//! for have a budget of their own: with a common one, two nodes would wait for each other.
 //!
 //! A slow client must not stop the others. So a response that is not delivered within a second
 //! no longer counts, and holds up only the further reads of its own connection.
@@ -20,7 +20,6 @@ use bytes::Bytes;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use common::time::Time;
-use wire::MAX_VALUE;
 
 /// The reads in flight, and those that wait. `T` is a read that has not begun.
 #[derive(Debug)]
@@ -56,12 +55,15 @@ struct Response {
     alive: Weak<Bytes>,
 }
 
+/// A read that has not begun.
 #[derive(Debug)]
-struct Waiting<T> {
-    client: Connection,
-    ticket: u64,
-    deadline: Time,
-    read: T,
+pub(super) struct Waiting<T> {
+    pub(super) client: Connection,
+    pub(super) ticket: u64,
+    /// The most that the read's rows can take.
+    pub(super) bytes: usize,
+    pub(super) deadline: Time,
+    pub(super) read: T,
 }
 
 /// Owns the bytes of a response.
@@ -74,10 +76,10 @@ impl AsRef<[u8]> for Shared {
 }
 
 impl<T> ReadMemory<T> {
-    /// Creates the share of one of `shards` shards.
-    pub(super) fn new(shards: usize) -> Self {
+    /// Creates a budget of `limit` bytes.
+    pub(super) fn new(limit: usize) -> Self {
         Self {
-            limit: (LIMIT / shards.max(1)).max(LEAST_LIMIT),
+            limit: limit.max(LEAST_LIMIT),
             used: 0,
             begun: FxHashMap::default(),
             responses: Vec::new(),
@@ -90,33 +92,22 @@ impl<T> ReadMemory<T> {
         self.used
     }
 
-    /// Counts a new read if it may begin at once.
-    pub(super) fn try_begin(&mut self, ticket: u64) -> bool {
+    /// Reserves `bytes` for a new read if it may begin at once.
+    pub(super) fn try_begin(&mut self, ticket: u64, bytes: usize) -> bool {
         let may_begin = self.waiting.is_empty() && self.late.is_empty() && self.used < self.limit;
         if may_begin {
-            self.begin(ticket);
+            self.begin(ticket, bytes);
         }
         may_begin
     }
 
-    /// Lets a read wait. Returns false if too many wait already.
-    pub(super) fn wait(
-        &mut self,
-        client: Connection,
-        ticket: u64,
-        deadline: Time,
-        read: T,
-    ) -> bool {
-        let has_room = self.waiting.len() < MAX_WAITING;
-        if has_room {
-            self.waiting.push_back(Waiting {
-                client,
-                ticket,
-                deadline,
-                read,
-            });
+    /// Lets a read wait. Returns the read if too many wait already.
+    pub(super) fn wait(&mut self, waiting: Waiting<T>) -> Result<(), T> {
+        if self.waiting.len() >= MAX_WAITING {
+            return Err(waiting.read);
         }
-        has_room
+        self.waiting.push_back(waiting);
+        Ok(())
     }
 
     /// Returns the next read that may begin, or that is past its deadline and so reads nothing.
@@ -135,9 +126,9 @@ impl<T> ReadMemory<T> {
         } else {
             return None;
         };
-        let Waiting { ticket, read, .. } = self.waiting.remove(at)?;
-        self.begin(ticket);
-        Some((ticket, read))
+        let waiting = self.waiting.remove(at)?;
+        self.begin(waiting.ticket, waiting.bytes);
+        Some((waiting.ticket, waiting.read))
     }
 
     /// Returns when to poll again. Connections do not report when they have delivered a response.
@@ -187,8 +178,7 @@ impl<T> ReadMemory<T> {
         Bytes::from_owner(Shared(response))
     }
 
-    fn begin(&mut self, ticket: u64) {
-        let guess = MAX_VALUE;
+    fn begin(&mut self, ticket: u64, guess: usize) {
         self.used += guess;
         self.begun.insert(ticket, Charge { guess, rows: 0 });
     }
@@ -210,8 +200,6 @@ impl Response {
     }
 }
 
-/// The bytes of all reads of a node: more than a connection has on its way at one time.
-const LIMIT: usize = 32 << 20;
 /// The least that a shard gets, so that its reader threads stay busy.
 const LEAST_LIMIT: usize = 8 << 20;
 /// More reads are refused as overload.
@@ -229,21 +217,31 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 mod tests {
     use std::iter;
 
-    use super::{Bytes, LIMIT, MAX_VALUE, MAX_WAITING, ReadMemory, SLOW_CLIENT, Time};
+    use super::{Bytes, MAX_WAITING, ReadMemory, SLOW_CLIENT, Time, Waiting};
+    use wire::MAX_VALUE;
 
+    const LIMIT: usize = 32 << 20;
     const AT_ONCE: u64 = (LIMIT / MAX_VALUE) as u64;
 
     /// As many reads have begun as may, and a hundred wait: two of client 0, then those of 1.
     fn full() -> ReadMemory<()> {
-        let mut memory = ReadMemory::new(1);
+        let mut memory = ReadMemory::new(LIMIT);
         for ticket in 0..AT_ONCE + 100 {
-            assert_eq!(memory.try_begin(ticket), ticket < AT_ONCE);
-            assert!(
-                ticket < AT_ONCE
-                    || memory.wait(usize::from(ticket > AT_ONCE + 1), ticket, Time::NEVER, ())
-            );
+            assert_eq!(memory.try_begin(ticket, MAX_VALUE), ticket < AT_ONCE);
+            let read = waiting(usize::from(ticket > AT_ONCE + 1), ticket, Time::NEVER);
+            assert!(ticket < AT_ONCE || memory.wait(read).is_ok());
         }
         memory
+    }
+
+    fn waiting(client: usize, ticket: u64, deadline: Time) -> Waiting<()> {
+        Waiting {
+            client,
+            ticket,
+            bytes: MAX_VALUE,
+            deadline,
+            read: (),
+        }
     }
 
     fn begun(memory: &mut ReadMemory<()>, now: Time) -> Vec<u64> {
@@ -281,11 +279,12 @@ mod tests {
 
     #[test]
     fn reads_wait_in_limited_numbers_and_not_beyond_their_deadline() {
-        let mut memory = ReadMemory::new(1);
+        let mut memory = ReadMemory::new(LIMIT);
         let now = Time::default();
         let deadline = now.after(SLOW_CLIENT);
-        let accepted =
-            |&ticket: &u64| memory.try_begin(ticket) || memory.wait(0, ticket, deadline, ());
+        let accepted = |&ticket: &u64| {
+            memory.try_begin(ticket, MAX_VALUE) || memory.wait(waiting(0, ticket, deadline)).is_ok()
+        };
         let accepted = (0..).take_while(accepted).count();
         assert_eq!(accepted, LIMIT / MAX_VALUE + MAX_WAITING);
         assert_eq!(begun(&mut memory, now), [0; 0]);

@@ -104,6 +104,10 @@ impl Case {
     }
 
     fn hear(&mut self, run_id: u64) -> Vec<Effect<Shop, ()>> {
+        self.hear_request(run_id, PeerRequest::Compare(Vec::new()))
+    }
+
+    fn hear_request(&mut self, run_id: u64, request: PeerRequest) -> Vec<Effect<Shop, ()>> {
         self.ticket += 1;
         let call = PeerCall {
             ticket: self.ticket,
@@ -112,7 +116,7 @@ impl Case {
             arrived: now().time,
             request: NodeRequest::Replica {
                 left: Duration::from_secs(1),
-                request: PeerRequest::Compare(Vec::new()),
+                request,
             },
             bytes: 0,
             reply_to: (),
@@ -174,6 +178,42 @@ fn a_peer_is_greeted_first_and_called_only_while_it_is_connected_and_confirmed()
     assert!(matches!(case.call()[..], [Effect::Call { .. }]));
     case.server.handle_disconnected(now(), PEER);
     assert!(fails(case.call()));
+}
+
+#[test]
+fn pages_begin_only_while_the_largest_replies_would_fit_also_for_peers() {
+    let mut case = Case::new(&cluster(1), Arc::default());
+    let scan = Request::Scan(wire::ScanRequest {
+        bucket: "values".to_owned(),
+        kind: Kind::Value,
+        partition: b"ada".to_vec().into(),
+        page: wire::Page {
+            limit: 100,
+            ..wire::Page::default()
+        },
+        r: None,
+        timeout_ms: 1_000,
+        scope: wire::Scope::Local,
+        only_keys: false,
+    });
+    let budget = CoordinatorConfig::default().read_bytes;
+    let begun = Vec::from_iter((0..50).flat_map(|_| case.ask(&scan)));
+    assert_eq!(begun.len(), budget.div_ceil(wire::MAX_MESSAGE));
+
+    let Effect::Read(page) = &begun[0] else {
+        panic!("{begun:?}")
+    };
+    let page = PeerRequest::Read(page.as_read().unwrap().clone());
+    let (peer, instance) = (PEER, 5);
+    (case.server).handle_update(&Update::Admitted { peer, instance });
+    let mut begun = Vec::from_iter((0..50).flat_map(|_| case.hear_request(5, page.clone())));
+    assert_eq!(begun.len(), (budget / 2).div_ceil(wire::MAX_MESSAGE));
+    let Some(Effect::Read(ended)) = begun.pop() else {
+        panic!("{begun:?}")
+    };
+    (case.server).handle_rows(now(), ended, Ok(Err(Refusal::TooLarge)));
+    let next = case.effects();
+    assert!(matches!(next[..], [Effect::Reply { .. }, Effect::Read(_)]));
 }
 
 #[test]

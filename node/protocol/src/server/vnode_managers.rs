@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+use super::read_memory::{Connection, Waiting};
 use super::{Caller, Client, Effect, NodeReply, Queued, Server};
 use crate::base::messages::{KeyedRow, PeerRequest, ReadRows, Refusal, RowsRead};
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
 use crate::node::batch::{Input, Output};
 use crate::vnode::core::Target;
-use common::time::Moment;
+use common::time::{Moment, Time};
+use ring::NodeId;
 
 /// Rows and their clock. The outer error is that of the store. The inner one refuses the request.
 pub type RowsWithClock = Result<Result<RowsRead, Refusal>, SourceError>;
@@ -46,6 +50,7 @@ impl<C: Client, P> Server<C, P> {
                 call, mut reply, ..
             } => {
                 self.compaction_lag.report_in(&mut reply);
+                self.pages_for_peers.handle_end(call);
                 if let Some(to) = self.requests.remove(&call) {
                     let reply = NodeReply::Replica(reply);
                     self.emit(Effect::Reply { to, reply });
@@ -104,7 +109,7 @@ impl<C: Client, P> Server<C, P> {
     /// Hands the request of a peer to the vnode managers.
     pub(super) fn submit_request(&mut self, now: Moment, input: Input, bytes: usize) {
         if input.as_read().is_some() {
-            return self.begin_read(now, input);
+            return self.read_for_peer(now, input);
         }
         // Pages give way to clients, and the vnode manager does not see most reads.
         if let Input::Request {
@@ -125,7 +130,44 @@ impl<C: Client, P> Server<C, P> {
         self.read_memory.handle_rows(ticket, bytes, is_whole);
     }
 
-    fn begin_read(&mut self, now: Moment, input: Input) {
+    /// Counts the encoded rows for a peer for as long as the returned bytes are in use.
+    pub fn count_rows_for(&mut self, now: Time, peer: NodeId, frame: Bytes) -> Bytes {
+        (self.pages_for_peers).count_response(now, connection_of(peer), frame)
+    }
+
+    /// Begins a peer's read. A page may first have to wait for memory.
+    fn read_for_peer(&mut self, now: Moment, input: Input) {
+        let page = input.as_read().filter(|read| read.selection.is_page());
+        let (
+            Some(bytes),
+            &Input::Request {
+                from, call, until, ..
+            },
+        ) = (page.map(|page| page.selection.most_bytes()), &input)
+        else {
+            return self.begin_read(now, input);
+        };
+        if self.pages_for_peers.try_begin(call, bytes) {
+            return self.begin_read(now, input);
+        }
+        let waiting = Waiting {
+            client: connection_of(from),
+            ticket: call,
+            bytes,
+            deadline: until,
+            read: input,
+        };
+        if let Some(refusal) = self
+            .pages_for_peers
+            .wait(waiting)
+            .err()
+            .and_then(|read| read.refused())
+        {
+            self.handle_output(now, refusal);
+        }
+    }
+
+    pub(super) fn begin_read(&mut self, now: Moment, input: Input) {
         if input.is_overdue(now.time) {
             // The vnode manager refuses the read, and counts the refusal.
             self.queue(input);
@@ -153,4 +195,9 @@ impl<C: Client, P> Server<C, P> {
     pub(super) fn queue(&mut self, input: Input) {
         self.emit(Effect::Submit(Queued::small(input)));
     }
+}
+
+/// Node ids are random, so a part of one tells the peers apart.
+fn connection_of(peer: NodeId) -> Connection {
+    Connection::try_from(peer.0 % Connection::MAX as u64).unwrap_or_default()
 }

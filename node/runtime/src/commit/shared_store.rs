@@ -10,6 +10,7 @@ use std::ops::Deref;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, TryLockError};
 
 use protocol::keys::RowKey;
+use protocol::messages::Selection;
 use protocol::server::{RowCache, SMALL_RESPONSE};
 use protocol::storage::{KeyRange, Source, SourceError, Table, Visit, WriteBatch};
 use store::{Backlog, Engine, EngineStatistics, Reader, StoreError};
@@ -173,14 +174,35 @@ impl Engine for Closed {
     }
 }
 
-impl RowCache for SharedStore {
-    fn lacks(&self, row: &RowKey) -> bool {
+impl SharedStore {
+    /// Returns true if a row is not cached, so that a read may need the disk.
+    pub(crate) fn lacks(&self, row: &RowKey) -> bool {
         let key = row.as_bytes();
         self.try_borrow()
             .is_some_and(|engine| !engine.has_in_memory(key) && engine.outline(key).is_none())
     }
 
-    fn has_small(&self, row: &RowKey) -> bool {
+    fn count_cached(&self, from: &[u8], to: &[u8]) -> Option<usize> {
+        self.try_borrow()?.count_cached(from, to)
+    }
+}
+
+impl RowCache for SharedStore {
+    fn is_costly(&self, selection: &Selection) -> bool {
+        match selection {
+            Selection::Row(row) => self.lacks(row),
+            Selection::Range(range) if range.limit.is_none() => self
+                .count_cached(&range.from, &range.to)
+                .is_none_or(|rows| rows > FEW_ROWS),
+            _ => false,
+        }
+    }
+
+    fn has_small(&self, selection: &Selection) -> bool {
+        let Selection::Row(row) = selection else {
+            let key = selection.key();
+            return key.is_some_and(|key| self.count_cached(key.as_bytes(), &key.end()).is_some());
+        };
         let key = row.as_bytes();
         self.try_borrow().is_some_and(|engine| {
             let outline = engine.outline(key);
@@ -188,6 +210,10 @@ impl RowCache for SharedStore {
         })
     }
 }
+
+/// So few cached rows cost a peer little more than its clock, and save a second round trip whenever
+/// the clocks differ.
+const FEW_ROWS: usize = 8;
 
 #[cfg(test)]
 mod tests {

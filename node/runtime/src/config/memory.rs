@@ -56,6 +56,12 @@ impl StorageSection {
         fitted
     }
 
+    /// Returns the memory for the reads that clients have in flight at the node.
+    pub(crate) fn bytes_for_reads(&self) -> usize {
+        let cache = self.within(store::memory_limit()).cache;
+        (cache.bytes() / 4).clamp(32 << 20, 256 << 20)
+    }
+
     /// Returns a warning for each size that is below its minimum. The node uses the minimum.
     pub fn warnings(&self) -> Vec<String> {
         let reserve = u32::try_from(RoomGauge::LEAST >> 20).unwrap_or(u32::MAX);

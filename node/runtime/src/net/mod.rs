@@ -14,6 +14,7 @@ mod seeds;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use transport::{Limits, ReplyTo};
 
 pub(crate) use accept::CLOSE_TIMEOUT;
@@ -37,11 +38,15 @@ pub fn connection_limits() -> Limits {
 
 /// Queues a reply.
 pub fn send_reply(to: ReplyTo, reply: &NodeReply) {
-    match reply.encode() {
-        Ok(frame) => to.send(frame),
-        // Dropping `to` tells the caller that there is no reply.
-        Err(error) => tracing::error!(%error, "a reply could not be encoded"),
+    if let Some(frame) = encode_reply(reply) {
+        to.send(frame);
     }
+}
+
+/// Encodes a reply. Without a frame, dropping the [`ReplyTo`] tells the caller that none follows.
+pub(crate) fn encode_reply(reply: &NodeReply) -> Option<Bytes> {
+    let log = |error: &_| tracing::error!(%error, "a reply could not be encoded");
+    reply.encode().inspect_err(log).ok()
 }
 
 /// How long it takes to notice that a node has vanished.

@@ -439,6 +439,7 @@ fn coordinator_config(config: &Config, shard: Shard) -> CoordinatorConfig {
     let operations = shard.part_of(config.limits.requests.get().into());
     CoordinatorConfig {
         operations: usize::try_from(operations).unwrap_or(usize::MAX),
+        read_bytes: config.storage.bytes_for_reads() / shard.count(),
         ..CoordinatorConfig::default()
     }
 }

@@ -9,7 +9,7 @@ use super::pages::SoughtKey;
 use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation};
 use super::snapshots::Shown;
-use crate::client::{NoCache, TestClient};
+use crate::client::{HalfCache, TestClient};
 use crate::invariants::{Observation, Violation};
 use protocol::access::{Requester, Verdict};
 use protocol::coordinator::OperationResult;
@@ -264,7 +264,7 @@ impl Simulation {
             0
         });
         let mut judged = None;
-        let handled = server.handle_request(now, request, &NoCache, |_, judgement| {
+        let handled = server.handle_request(now, request, &HalfCache, |_, judgement| {
             let is_denied = matches!(judgement.decision.verdict, Verdict::Denied(_));
             judged = (!is_denied).then_some((judgement.decision.quota, judgement.is_over_quota));
         });

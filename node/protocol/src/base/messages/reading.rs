@@ -8,7 +8,7 @@ use crate::base::messages::{EntryCount, Excerpt, KeyedRow, PageLimit, encoded};
 use crdt::Clock;
 use crdt::dots::DotSet;
 use ring::{BucketId, Token, VnodeId};
-use wire::Durability;
+use wire::{Durability, MAX_MESSAGE, MAX_VALUE};
 
 /// Which rows to read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +78,27 @@ impl Selection {
             | Self::Names { .. }
             | Self::Excerpt(_) => None,
         }
+    }
+
+    /// Returns true if the selection has a limit, after which the reader may continue.
+    pub fn is_page(&self) -> bool {
+        self.range().is_some_and(|range| range.limit.is_some())
+    }
+
+    /// Returns the bytes that an owner's reply may take, apart from siblings.
+    pub(crate) fn most_bytes(&self) -> usize {
+        let rows = match self {
+            Self::Row(_) => Some(1),
+            Self::Range(range) | Self::Page(range, _) => range.limit,
+            Self::Key(_)
+            | Self::Entries(_)
+            | Self::Keys { .. }
+            | Self::Sample(_)
+            | Self::Names { .. }
+            | Self::Excerpt(_) => None,
+        };
+        let rows = rows.map_or(usize::MAX, |rows| rows as usize);
+        rows.saturating_mul(MAX_VALUE).min(MAX_MESSAGE)
     }
 
     /// Returns the bucket of a selection that steps over the rows of other buckets.

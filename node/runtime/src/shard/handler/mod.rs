@@ -150,7 +150,7 @@ impl RequestHandler {
             match effect {
                 Effect::Call { calls, request } => self.call(now.time, calls, &request, repair),
                 Effect::Knock(peer) => self.peers.knock(peer),
-                Effect::Reply { to, reply } => self.reply(to, &reply),
+                Effect::Reply { to, reply } => self.reply(now.time, to, &reply),
                 Effect::Respond {
                     to,
                     kind,

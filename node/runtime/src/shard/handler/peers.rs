@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::RequestHandler;
 use crate::audit::{Attempt, Audit};
-use crate::net::{Caller, NetEvent, NodeReply, NodeRequest, send_reply};
+use crate::net::{Caller, NetEvent, NodeReply, NodeRequest, encode_reply, send_reply};
 use protocol::access::Lack;
 use protocol::cluster::{ClusterRefusal, ClusterReply, ClusterRequest};
 use protocol::messages::{PeerReply, PeerRequest};
@@ -18,6 +18,7 @@ use wire::trace::TraceParent;
 #[derive(Debug)]
 pub(crate) struct PeerReplyTo {
     ticket: u64,
+    peer: NodeId,
     reply: ReplyTo,
     /// For `starling init`: the node whose certificate it has, and its address.
     init: Option<Box<(NodeId, SocketAddr)>>,
@@ -73,6 +74,7 @@ impl RequestHandler {
             bytes,
             reply_to: PeerReplyTo {
                 ticket,
+                peer: from,
                 reply,
                 init,
             },
@@ -80,13 +82,19 @@ impl RequestHandler {
         self.server.handle_call(self.clock.now(), call);
     }
 
-    pub(super) fn reply(&mut self, to: PeerReplyTo, reply: &NodeReply) {
+    pub(super) fn reply(&mut self, now: Time, to: PeerReplyTo, reply: &NodeReply) {
         match (reply, to.init.as_deref()) {
             (NodeReply::Replica(reply), _) => self.trace_answer(to.ticket, reply),
             (NodeReply::Cluster(reply), Some(&(node, from))) => log_init(node, from, reply),
             _ => {}
         }
-        send_reply(to.reply, reply);
+        let Some(mut frame) = encode_reply(reply) else {
+            return;
+        };
+        if let NodeReply::Replica(PeerReply::Rows(_)) = reply {
+            frame = self.server.count_rows_for(now, to.peer, frame);
+        }
+        to.reply.send(frame);
     }
 
     /// Sends a request to some peers. It is encoded once for all of them.
