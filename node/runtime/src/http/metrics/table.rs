@@ -149,8 +149,8 @@ table! {
         corruptions: Counter;
         /// Replica reads that needed no commit.
         inline_reads: Counter;
-        /// Requests to a replica that had to read rows from disk. If most do, raise
-        /// `storage.cache`.
+        /// Requests to a replica that had to read rows from disk, or hundreds of rows. If most gets
+        /// and writes do, raise `storage.cache`.
         disk_reads: Counter;
         /// Rows, approximately.
         rows: Gauge => statistics.rows;

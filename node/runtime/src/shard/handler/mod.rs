@@ -10,6 +10,7 @@
 
 mod clients;
 mod peers;
+mod quick_source;
 mod record;
 mod tracer;
 mod vnode_managers;
@@ -67,6 +68,7 @@ pub(crate) struct HandlerState {
     /// ones.
     read_probes: Probes,
     write_probes: Probes,
+    page_probes: Probes,
     buckets: SeriesOfBuckets,
     dispatcher: Dispatcher,
     /// The inputs for each committer, which gets them at the end of the turn.
@@ -84,6 +86,7 @@ impl HandlerState {
         Self {
             read_probes: Probes::default(),
             write_probes: Probes::default(),
+            page_probes: Probes::default(),
             buckets: SeriesOfBuckets::default(),
             dispatcher: Dispatcher::new(shard.count()),
             inputs: Shard::all(shard.count()).map(|_| Vec::new()).collect(),

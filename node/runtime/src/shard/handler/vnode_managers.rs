@@ -3,23 +3,25 @@
 //! ```text
 //!   a read    in memory                            ──> answered at once
 //!             background work beside live traffic  ──> reader threads
-//!             a file is needed                     ──> reader threads
+//!             a file is needed, or very many rows  ──> reader threads
 //!             a write came between, many bytes     ──> reader threads
 //!             a write came between, a small row    ──> committer
 //!   a write   in memory                            ──> committer
 //!             a file is needed                     ──> reader threads ──> committer
 //! ```
 
+use super::quick_source::QuickSource;
 use super::{HandlerState, RequestHandler};
-use crate::commit::{FinishedRead, PendingRead, Queued};
+use crate::commit::{FinishedRead, PendingRead, Queued, SharedStore, Views};
 use protocol::messages::Selection;
 use protocol::server::{ReadList, RowCache, RowsWithClock};
 use protocol::storage::Source;
 use protocol::time::{Moment, Time};
+use protocol::vnode::Limits;
 use protocol::vnode_manager::{Input, Output, ReadAhead};
 
 /// Whether it pays to look for uncached rows in the blocks that the store has in memory. A search
-/// that fails costs nearly as much as the read of a reader thread, which repeats it.
+/// that fails, or finds too many rows, is repeated by a reader thread.
 #[derive(Debug, Default)]
 pub(super) struct Probes {
     /// Rises with each failure, and falls with each success.
@@ -28,6 +30,16 @@ pub(super) struct Probes {
 }
 
 impl Probes {
+    /// Runs a probe, which fails with `None`, unless the probe is skipped.
+    fn run<T>(&mut self, probe: impl FnOnce() -> Option<T>) -> Option<T> {
+        if self.skips() {
+            return None;
+        }
+        let found = probe();
+        self.record(found.is_some());
+        found
+    }
+
     /// Returns whether to skip this probe. While most probes fail, only one in sixteen runs, to
     /// notice when they succeed again.
     fn skips(&mut self) -> bool {
@@ -102,15 +114,16 @@ impl RequestHandler {
                 return now;
             }
         }
-        let selection = input.as_read().map(|read| &read.selection);
-        let is_uncached = matches!(selection, Some(Selection::Row(row)) if self.store.lacks(row));
-        let mut rows = None;
-        if !is_uncached || !self.state.read_probes.skips() {
-            rows = self.read_memory(&input);
-            if is_uncached {
-                self.state.read_probes.record(rows.is_some());
+        let read_memory = || read_memory(&self.store, &self.views, &self.limits, &input);
+        let rows = match input.as_read().map(|read| &read.selection) {
+            Some(Selection::Row(row)) if self.store.lacks(row) => {
+                self.state.read_probes.run(read_memory)
             }
-        }
+            Some(page) if page.is_page() && !self.store.has_small(page) => {
+                self.state.page_probes.run(read_memory)
+            }
+            _ => read_memory(),
+        };
         let now = self.clock.now();
         let queued = Queued::small(input);
         match rows {
@@ -189,17 +202,13 @@ impl RequestHandler {
             return true;
         };
         let mut is_cached = true;
-        input.visit_written_rows(|row, overwrites| {
-            is_cached &= engine.has_in_memory(row) || engine.overwritten(row, overwrites).is_some();
-        });
         input.visit_scanned_keys(|key| is_cached &= engine.has_in_memory(key.as_bytes()));
-        let probes = &mut self.state.write_probes;
-        if is_cached || probes.skips() {
-            return is_cached;
-        }
-        let is_found = engine.read_memory(&mut |source| input.read_ahead(source));
-        probes.record(is_found);
-        is_found
+        input.visit_written_rows(|row, overwrites| {
+            is_cached = is_cached
+                && (engine.has_in_memory(row) || engine.overwritten(row, overwrites).is_some());
+        });
+        let probe = || (engine.read_memory(&mut |source| input.read_ahead(source))).then_some(());
+        is_cached || self.state.write_probes.run(probe).is_some()
     }
 
     fn read_from_disk(&mut self, queued: Queued, range: Option<ReadAhead>) {
@@ -212,22 +221,26 @@ impl RequestHandler {
             self.handle_output(self.clock.now(), refusal);
         }
     }
+}
 
-    /// Reads from memory only. `None` means that a reader thread has to do the read, and
-    /// `Some(None)` that the committer has to.
-    #[expect(clippy::option_option, reason = "two places can take over")]
-    fn read_memory(&self, input: &Input) -> Option<Option<RowsWithClock>> {
-        let Some(read) = input.as_read() else {
-            return Some(None);
-        };
-        let mut rows = None;
-        let engine = self.store.try_borrow()?;
-        let is_complete = engine.read_memory(&mut |source| {
-            rows = self.views.read(read, &self.limits, source);
-        });
-        let is_for_readers = rows.is_none() && self.views.is_worth_waiting(read, &*engine);
-        (is_complete && !is_for_readers).then_some(rows)
-    }
+/// Reads a few rows from memory only. `None` means that a reader thread has to do the read, and
+/// `Some(None)` that the committer has to.
+#[expect(clippy::option_option, reason = "two places can take over")]
+fn read_memory(
+    store: &SharedStore,
+    views: &Views,
+    limits: &Limits,
+    input: &Input,
+) -> Option<Option<RowsWithClock>> {
+    let Some(read) = input.as_read() else {
+        return Some(None);
+    };
+    let mut rows = None;
+    let engine = store.try_borrow()?;
+    let is_complete = engine.read_memory(&mut |source| {
+        rows = QuickSource::run(source, |source| views.read(read, limits, source));
+    });
+    rows.filter(|rows| is_complete && (rows.is_some() || !views.is_worth_waiting(read, &*engine)))
 }
 
 #[cfg(test)]
@@ -238,9 +251,14 @@ mod tests {
     fn probes_become_rare_while_they_fail_and_return_when_they_succeed() {
         let mut probes = Probes::default();
         let mut made = |succeed| {
-            (0..1_600)
-                .filter(|_| (!probes.skips()).then(|| probes.record(succeed)).is_some())
-                .count()
+            let mut made = 0;
+            for _ in 0..1_600 {
+                probes.run(|| {
+                    made += 1;
+                    bool::then_some(succeed, ())
+                });
+            }
+            made
         };
         assert!((100..120).contains(&made(false)));
         assert!(made(true) > 1_400);
