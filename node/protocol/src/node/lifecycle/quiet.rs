@@ -32,6 +32,21 @@ impl Vnodes {
         self.slots.visit_awake(visit);
     }
 
+    /// Visits the vnodes that may have events which are not on the disk yet. Returns whether any
+    /// has such events afterwards.
+    pub(crate) fn visit_unsynced(&mut self, visit: fn(&mut Vnode)) -> bool {
+        let is_unsynced = |vnode: &Vnode| vnode.owners().durable() != vnode.clock();
+        let is_any_unsynced = self.slots.retain_changed(|vnode| {
+            visit(vnode);
+            is_unsynced(vnode)
+        });
+        debug_assert!(
+            is_any_unsynced || !self.awake().any(is_unsynced),
+            "a vnode with new events is marked as changed"
+        );
+        is_any_unsynced
+    }
+
     /// Puts a quiet vnode to sleep, with alarms for the next sweeps of versions and records.
     pub(crate) fn sleep_if_quiet(&mut self, id: VnodeId, limits: &Limits) {
         if let Some(vnode) = self.get(&id).filter(|vnode| vnode.is_quiet()) {

@@ -1,7 +1,8 @@
 //! The slots that hold vnodes. A vnode is serving, unreadable or damaged.
 //!
-//! Background work visits only the vnodes that are *awake*. Mutable access wakes a vnode
-//! automatically, so callers cannot forget to.
+//! Background work visits only the vnodes that are *awake*, and a sync of the disk only those that
+//! may have *changed* since the last one. Mutable access marks a vnode as both, so callers cannot
+//! forget to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -16,6 +17,7 @@ pub(crate) struct Slots<T, D> {
     /// An index of the unreadable slots. Usually empty, but consulted for every batch.
     unreadable: BTreeSet<VnodeId>,
     awake: BTreeSet<VnodeId>,
+    changed: BTreeSet<VnodeId>,
 }
 
 /// One vnode, in use or not.
@@ -25,6 +27,8 @@ struct Slot<T, D> {
     backoff: Backoff,
     /// If true, the vnode is already in the `awake` set, which saves each write a lookup.
     is_awake: bool,
+    /// The same for the `changed` set.
+    is_changed: bool,
 }
 
 #[derive(Debug)]
@@ -62,6 +66,7 @@ impl<T, D> Default for Slots<T, D> {
             slots: BTreeMap::new(),
             unreadable: BTreeSet::new(),
             awake: BTreeSet::new(),
+            changed: BTreeSet::new(),
         }
     }
 }
@@ -81,6 +86,9 @@ impl<T, D> Slots<T, D> {
         if !std::mem::replace(&mut slot.is_awake, true) {
             self.awake.insert(*id);
         }
+        if !std::mem::replace(&mut slot.is_changed, true) {
+            self.changed.insert(*id);
+        }
         debug_assert!(self.awake.contains(id), "a vnode that may change is awake");
         Some(vnode)
     }
@@ -91,17 +99,26 @@ impl<T, D> Slots<T, D> {
         ids.filter_map(|id| self.get(id))
     }
 
-    /// Visits the vnodes that are awake, and serve or have served.
+    /// Visits the vnodes that are awake, and serve or have served. Marks none as changed, so
+    /// `visit` must add no event.
     pub(crate) fn visit_awake(&mut self, mut visit: impl FnMut(&mut T)) {
         for id in &self.awake {
-            match self.slots.get_mut(id).map(|slot| &mut slot.state) {
-                Some(State::Serving(vnode)) => visit(vnode),
-                Some(State::Unreadable(unreadable)) => {
-                    unreadable.before.iter_mut().for_each(|vnode| visit(vnode));
-                }
-                Some(State::Damaged(_)) | None => {}
+            if let Some(vnode) = self.slots.get_mut(id).and_then(Slot::last_serving) {
+                visit(vnode);
             }
         }
+    }
+
+    /// Visits the vnodes that may have changed, and serve or have served. A vnode keeps its mark if
+    /// `visit` returns true. Returns whether any mark is left.
+    pub(crate) fn retain_changed(&mut self, mut visit: impl FnMut(&mut T) -> bool) -> bool {
+        self.changed.retain(|id| {
+            self.slots.get_mut(id).is_some_and(|slot| {
+                slot.is_changed = slot.last_serving().is_some_and(&mut visit);
+                slot.is_changed
+            })
+        });
+        !self.changed.is_empty()
     }
 
     /// Includes a vnode in background work again.
@@ -138,6 +155,7 @@ impl<T, D> Slots<T, D> {
     /// Wakes all vnodes, and returns the serving vnodes.
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.wake_all();
+        self.changed.extend(self.slots.keys());
         let slots = self.slots.values_mut();
         slots.filter_map(|slot| match &mut slot.state {
             State::Serving(vnode) => Some(&mut **vnode),
@@ -283,9 +301,11 @@ impl<T, D> Slots<T, D> {
             state,
             backoff,
             is_awake: true,
+            is_changed: true,
         };
         self.slots.insert(id, slot);
         self.awake.insert(id);
+        self.changed.insert(id);
     }
 }
 
@@ -294,6 +314,14 @@ impl<T, D> Slot<T, D> {
         match &self.state {
             State::Serving(vnode) => Some(vnode),
             State::Unreadable(_) | State::Damaged(_) => None,
+        }
+    }
+
+    fn last_serving(&mut self) -> Option<&mut T> {
+        match &mut self.state {
+            State::Serving(vnode) => Some(vnode),
+            State::Unreadable(unreadable) => unreadable.before.as_deref_mut(),
+            State::Damaged(_) => None,
         }
     }
 }
@@ -319,6 +347,17 @@ mod tests {
         let now = Time::at(Duration::from_secs(1));
         slots.backoff(ID).expect("there is a slot").count(now);
         slots
+    }
+
+    #[test]
+    fn a_sync_visits_a_vnode_only_after_mutable_access() {
+        let mut slots = slots();
+        assert!(slots.retain_changed(|_| true), "a new vnode is marked");
+        assert!(!slots.retain_changed(|_| false));
+        slots.wake_all();
+        assert!(!slots.retain_changed(|_| true), "waking is no change");
+        slots.get_mut(&ID);
+        assert!(slots.retain_changed(|_| true));
     }
 
     #[test]

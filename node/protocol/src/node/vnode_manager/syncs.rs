@@ -115,8 +115,9 @@ impl VnodeManager {
         if !is_done {
             return self.refuse_acks(Refusal::Storage);
         }
-        self.visit_unsynced(Vnode::end_disk_sync);
-        self.repeat_for_restarted_vnodes();
+        if self.visit_unsynced(Vnode::end_disk_sync) {
+            self.repeat_for_restarted_vnodes();
+        }
         mutant!(LaterBatchesAcknowledged => self.syncs.covered.append(&mut self.syncs.uncovered));
         self.release_covered()
     }
@@ -157,8 +158,7 @@ impl VnodeManager {
     /// what that sync covered. Without a further write, its events would never count as durable.
     fn repeat_for_restarted_vnodes(&mut self) {
         mutant!(RestartedVnodeStaysUnsynced => return);
-        let is_unsynced = |vnode: &Vnode| vnode.owners().durable() != vnode.clock();
-        self.syncs.is_needed = self.syncs.is_needed || self.vnodes.awake().any(is_unsynced);
+        self.syncs.is_needed = true;
     }
 
     /// Notes that a sync of all batches so far is under way.
@@ -169,10 +169,11 @@ impl VnodeManager {
         self.ring_work.begin_sync();
     }
 
-    /// Visits the vnodes and hint stores that may have unsynced writes. Quiet vnodes have none.
-    fn visit_unsynced(&mut self, visit: fn(&mut Vnode)) {
-        self.vnodes.visit_awake(visit);
+    /// Visits the vnodes and hint stores that may have unsynced writes. Returns whether a vnode
+    /// still has some.
+    fn visit_unsynced(&mut self, visit: fn(&mut Vnode)) -> bool {
         self.hints.vnodes_mut().for_each(visit);
+        self.vnodes.visit_unsynced(visit)
     }
 
     fn release_covered(&mut self) -> Vec<Output> {
