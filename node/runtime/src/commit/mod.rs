@@ -25,6 +25,7 @@
 //! that a write will change, unless they are in memory, because all writes wait while the committer
 //! waits for a disk.
 
+mod barriers;
 mod readers;
 mod shared_store;
 mod view;

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
+use super::barriers::Barriers;
 use crdt::Clock;
 use crdt::kinds::Leaf;
 use protocol::messages::{ReadRows, Selection};
@@ -34,18 +35,13 @@ use protocol::vnode::clears::Clears;
 use protocol::vnode::{Limits, Selected, Vnode, select};
 use protocol::vnode_manager::VnodeManager;
 use ring::VnodeId;
-use store::{Engine, StoreError};
-use wire::Durability;
+use store::Engine;
 
 /// The views of all vnodes of a node. The committer updates them.
 #[derive(Debug, Default)]
 pub(crate) struct Views {
     vnodes: RwLock<FxHashMap<VnodeId, Arc<VnodeView>>>,
-    /// The batches that all shards have written, and how many of them the log and the disk
-    /// certainly have.
-    written: AtomicU64,
-    logged: AtomicU64,
-    synced: AtomicU64,
+    pub(super) barriers: Barriers,
 }
 
 /// The view of one vnode.
@@ -127,24 +123,6 @@ impl Views {
         views.values().for_each(|view| view.begin());
     }
 
-    /// Counts a batch that the store has taken, before its vnodes are published.
-    pub(crate) fn count_batch(&self) {
-        self.written.fetch_add(1, Ordering::SeqCst);
-    }
-
-    /// Makes all batches so far durable, and notes that.
-    pub(crate) fn barrier(&self, engine: &dyn Engine, level: Durability) -> Result<(), StoreError> {
-        let written = self.written.load(Ordering::SeqCst);
-        engine.barrier(level)?;
-        if level >= Durability::Wal {
-            self.logged.fetch_max(written, Ordering::SeqCst);
-        }
-        if level == Durability::Synced {
-            self.synced.fetch_max(written, Ordering::SeqCst);
-        }
-        Ok(())
-    }
-
     /// The batch is written: publishes the new state of a vnode.
     pub(crate) fn publish(&self, vnode: &Vnode) {
         let bases = Clock::of(vnode.clock().dots().bases());
@@ -152,7 +130,7 @@ impl Views {
             vnode.id(),
             Shown {
                 with_gaps: (!bases.covers(vnode.clock())).then(|| Arc::new(vnode.clock().clone())),
-                written: self.written.load(Ordering::SeqCst),
+                written: self.barriers.written(),
                 bases,
                 clears: Arc::clone(vnode.clears()),
                 catching_up: vnode.is_catching_up(),
@@ -253,11 +231,7 @@ impl Views {
 
     /// Returns whether the first `batches` batches are as durable as the read requires.
     fn is_durable(&self, batches: u64, read: &ReadRows) -> bool {
-        match read.durable {
-            None | Some(Durability::Memory) => true,
-            Some(Durability::Wal) => batches <= self.logged.load(Ordering::SeqCst),
-            Some(Durability::Synced) => batches <= self.synced.load(Ordering::SeqCst),
-        }
+        (read.durable).is_none_or(|level| self.barriers.cover(batches, level))
     }
 
     fn view_of(&self, id: VnodeId) -> Option<Arc<VnodeView>> {

@@ -295,13 +295,13 @@ impl Worker {
             }
             views.begin(&commit.touched);
             engine.write(&commit.changes)?;
-            views.count_batch();
+            views.barriers.count_batch();
         }
         for vnode in commit.touched.iter().filter_map(|&id| manager.vnode(id)) {
             views.publish(vnode);
             self.catching_up |= vnode.is_catching_up();
         }
-        views.barrier(engine, commit.barrier)
+        (views.barriers).raise(commit.barrier, |level| engine.barrier(level))
     }
 
     /// Updates the views of vnodes that are catching up. They can finish without a write.

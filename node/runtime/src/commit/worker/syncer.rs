@@ -37,7 +37,11 @@ impl Syncer {
         let thread = thread::Builder::new().name("syncer".to_owned());
         let thread = thread.spawn(move || {
             while wanted.recv().is_ok() {
-                let result = views.barrier(&*store.borrow(), Durability::Synced);
+                // The borrow comes first. A committer that waits for this sync holds the store, and a
+                // later borrow would queue behind a shard that waits to reopen the store.
+                let engine = store.borrow();
+                let result = (views.barriers).raise(Durability::Synced, |it| engine.barrier(it));
+                drop(engine);
                 // The committer takes every result before it ends.
                 ended.send(result).ok();
                 wake();
