@@ -58,6 +58,22 @@ fn a_spend_that_waits_for_rights_is_not_made_after_its_deadline() {
     assert_eq!((events_after_pause(0), events_after_pause(2_000)), (2, 1));
 }
 
+#[test]
+fn the_sweep_keeps_up_with_writes_that_expire() {
+    let mut config = VnodeManagerConfig::default();
+    // By itself, the sweep then reads about half as many rows as are written.
+    config.limits.rows_at_once = 16;
+    let mut node = SingleNode::new(config);
+    node.ttl_ms = Some(1_000);
+    for sequence in 0..100_000 {
+        node.put(sequence);
+        node.run_for(4);
+    }
+    // A row is kept for a minute after its expiry, so a perfect sweep would leave 15,250.
+    let rows = node.engine.statistics().rows_of(Table::Data);
+    assert!(rows < 31_000, "{rows}");
+}
+
 /// Writes to all vnodes and lets their logs become empty. Returns how many single entries each
 /// batch deleted.
 fn write_and_trim(config: VnodeManagerConfig) -> Vec<usize> {
@@ -74,6 +90,8 @@ struct SingleNode {
     engine: MemoryEngine,
     replica: VnodeManager,
     ms: u64,
+    /// The time to live of all writes.
+    ttl_ms: Option<u64>,
 }
 
 impl SingleNode {
@@ -96,6 +114,7 @@ impl SingleNode {
             engine: MemoryEngine::new(),
             replica,
             ms: 0,
+            ttl_ms: None,
         };
         let bits = QBits::new(PARTITION_BITS).expect("a valid number of partitions");
         node.handle(Input::Topology {
@@ -128,7 +147,10 @@ impl SingleNode {
                 n: ALONE,
                 partition: bits.partition(token),
             },
-            command: Command::single(prefix, action, Context::default(), id),
+            command: Command {
+                ttl_ms: self.ttl_ms,
+                ..Command::single(prefix, action, Context::default(), id)
+            },
             durability: Durability::Wal,
             stands_in: false,
             until,

@@ -232,6 +232,7 @@ impl VnodeManager {
                 batch.touched.push(id);
                 made.push((id, cleaned.made, cleaned.cancellations));
             }
+            entries += self.sweep_owed_rows(id, limits, batch)?;
             if self.vnodes.get(&id).is_some_and(Vnode::copies_journals) {
                 self.watches.copy_soon(id);
             }
@@ -247,6 +248,27 @@ impl VnodeManager {
             self.replication().spread(id, &changes, batch);
         }
         Ok(last)
+    }
+
+    /// Lets the sweep of a vnode catch up with the writes. Returns the cost in rows.
+    fn sweep_owed_rows(
+        &mut self,
+        id: VnodeId,
+        limits: &Limits,
+        batch: &mut Batch<'_>,
+    ) -> Result<usize, SourceError> {
+        let owed = self.vnodes.get(&id).map_or(0, Vnode::rows_owed_to_sweep);
+        if owed < limits.rows_at_once || !self.vnodes.takes_growth() {
+            return Ok(0);
+        }
+        self.housekeeping.has_more = true;
+        // Smaller steps for the sake of clients would let these clients outrun the sweep.
+        let rows_at_once = owed.min(self.config.limits.rows_at_once);
+        let limits = Limits {
+            rows_at_once,
+            ..limits.clone()
+        };
+        self.remove_expired_in(id, &limits, batch)
     }
 
     /// Removes expired versions from the next rows. Watched vnodes get an additional budget.

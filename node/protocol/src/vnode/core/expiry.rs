@@ -11,6 +11,10 @@
 //! large rows. The sweep does not pause while it finds expired data. If a whole pass finds nothing
 //! with an expiry time, the vnode is skipped until such a version is written.
 //!
+//! Batches can add rows faster than that. So once rows expire in a vnode, its sweep also reads two
+//! rows for each one that is written with a time to live. A pass then takes at most as long as
+//! writing half of the rows, so the expired rows cannot outnumber the others for good.
+//!
 //! Watchers learn only of events. So in a bucket with a journal, expired versions are removed by an
 //! event. The vnode queues the rows that expire next, and keeps the others in its `overflow`. Both
 //! are only in memory. While rows may be missing from them, the vnode *searches*: the sweep visits
@@ -41,7 +45,7 @@ use crate::vnode::core::{Limits, State, Vnode};
 use crate::vnode::journal::Journals;
 use crate::vnode::retries::RowChange;
 use crdt::kinds::Leaf;
-use crdt::{Actor, Clock, Context, Hlc, Row};
+use crdt::{Actor, Clock, Context, Hlc, Row, Version};
 use ring::BucketId;
 
 /// The sweep for expired versions of one vnode.
@@ -64,6 +68,10 @@ pub(super) struct ExpirySweep {
     searches: u64,
     /// How many rows the last step has read.
     rows_read: usize,
+    /// The current pass, and the one before, have removed expired versions.
+    has_removed: [bool; 2],
+    /// The rows that the sweep must still read to keep up with the writes.
+    rows_owed: usize,
 }
 
 /// Names one search of a vnode. Rows that were read for an earlier search may be unknown again.
@@ -85,6 +93,8 @@ impl Default for ExpirySweep {
             sweeps_wanted: 1,
             searches: 0,
             rows_read: 0,
+            has_removed: [false; 2],
+            rows_owed: 0,
         }
     }
 }
@@ -94,6 +104,18 @@ impl ExpirySweep {
     pub(super) fn observe(&mut self, row: &Row) {
         if is_in_lifetime(row) || row.versions().values().any(|v| v.expires_ms.is_some()) {
             self.expect_more();
+        }
+    }
+
+    /// Like [`Self::observe`], for a row that is written.
+    pub(super) fn observe_write(&mut self, row: &Row) {
+        self.observe(row);
+        if self.has_removed.contains(&true) {
+            let expires = |version: &&Version| version.expires_ms.is_some() || is_in_lifetime(row);
+            let expiring = row.versions().values().filter(expires);
+            // A step counts a large row as several.
+            let rows = expiring.map(|version| 1 + Budget::entries_in(version.body.len()));
+            self.rows_owed += READS_PER_WRITE * rows.sum::<usize>();
         }
     }
 
@@ -211,7 +233,10 @@ impl ExpirySweep {
         }
         if let Some(next) = step.next {
             self.next = next;
+            self.rows_owed = self.rows_owed.saturating_sub(rows);
         } else {
+            self.has_removed = [false, self.has_removed[0]];
+            self.rows_owed = 0;
             self.is_needed = std::mem::take(&mut self.has_found);
             self.sweeps_wanted = self.sweeps_wanted.saturating_sub(1);
         }
@@ -242,6 +267,11 @@ impl Vnode {
     /// Returns true if the vnode may hold expiring versions, and so needs sweeping.
     pub fn may_expire(&self) -> bool {
         self.state.rows.expiry.is_needed
+    }
+
+    /// Returns how many rows the sweep must read to keep up with the writes.
+    pub(crate) fn rows_owed_to_sweep(&self) -> usize {
+        self.state.rows.expiry.rows_owed
     }
 
     /// Returns true if a watcher may be waiting for an expiry that only the sweep can find.
@@ -375,6 +405,7 @@ impl Vnode {
             self.state.rows.contested.observe(key, row);
         }
         changed += self.lifetime_sweeper().inspect(&found, stage)?;
+        self.state.rows.expiry.has_removed[0] |= changed > 0;
         Ok(changed)
     }
 }
@@ -438,5 +469,7 @@ fn remove_expired(row: &mut Row, clock: &Clock, before_ms: u64) -> bool {
 /// How long a version is kept after its expiry. Exceeds the skew between any two wall clocks that
 /// count as agreeing, so no reader with a slower clock would still show the version.
 const GRACE_MS: u64 = 60_000;
+/// With one, the sweep would never catch up with the writes.
+const READS_PER_WRITE: usize = 2;
 /// The most entries in the queue of watched rows, and so the most removals in a round.
 const MAX_WATCHED: usize = 512;

@@ -200,7 +200,7 @@ impl Rows {
             Arc::make_mut(&mut self.archives).observe(key, row);
             self.are_archives_new = true;
         }
-        self.expiry.observe(row);
+        self.expiry.observe_write(row);
         self.contested.observe(key, row);
         self.sizes.observe(key, row);
         debug_assert!(
