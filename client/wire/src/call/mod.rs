@@ -125,7 +125,7 @@ impl<R> Call<R> {
         let write = as_write(request);
         let mut retry =
             RetryState::new(now, settings.timeout, settings.access, settings.max_retries);
-        retry.set_large(settings.is_large);
+        retry.expect_slow(settings.is_large);
         if matches!(request, Request::Strong(strong) if !strong.action.is_read()) {
             retry.set_may_change();
         }
@@ -160,6 +160,7 @@ impl<R> Call<R> {
     ) -> Option<Attempt> {
         debug_assert!(self.round.is_none(), "a retry follows the end of a round");
         let node = self.retry.choose(nodes)?;
+        (self.retry).expect_slow(nodes.iter().all(|node| self.lagging.contains(node)));
         let mut others = nodes.iter().copied().filter(|&other| other != node);
         let liveness = &ranking.liveness;
         let may_move = self.retry.may_retry() && nodes.len() > 1;

@@ -150,3 +150,25 @@ fn a_refusal_of_one_attempt_waits_for_the_other() {
     );
     assert_eq!(hedged.call.outcome(), Outcome::MaybeApplied);
 }
+
+#[test]
+fn an_attempt_gets_more_time_once_all_owners_lag() {
+    let (mut ranking, mut budget) = (Ranking::default(), Budget::new(Duration::ZERO));
+    let settings = CallSettings {
+        access: Access::Write,
+        timeout: Duration::from_secs(9),
+        max_retries: 10,
+        may_hedge: true,
+        is_large: false,
+    };
+    let (now, request) = (Duration::ZERO, Request::Write(write(Mutation::Delete)));
+    let mut call = Call::<()>::new(now, &request, settings, &mut budget);
+    for seconds in [3, 3, 6] {
+        let attempt = call.begin_round(now, &NODES, &mut ranking).unwrap();
+        assert_eq!(attempt.timing.timeout, Duration::from_secs(seconds));
+        let cause = Cause::Failed(FailureKind::Unavailable);
+        let mut report = AttemptReport::new(attempt.node, cause, Outcome::NotApplied);
+        report.is_lagging = true;
+        call.handle_failure(now, &mut report, 2, &ranking.liveness, &mut budget, 0.5);
+    }
+}

@@ -9,7 +9,8 @@
 //!
 //! One deadline covers all attempts. Each attempt may take a third of the time that is left, but at
 //! least [`SHORTEST_ATTEMPT`], so that a node that does not answer leaves time for another one. A
-//! large request may take two thirds, because a new attempt would send all of its bytes again. The
+//! large request may take two thirds, because a new attempt would send all of its bytes again. So
+//! may any request once all owners have said that they lag, because no other would be quicker. The
 //! machine pauses before a retry when it has asked every owner, or when the policy says so:
 //! exponential backoff with full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
 //!
@@ -34,7 +35,8 @@ pub use policy::{Access, Cause, NextStep, RetryPolicy, policy};
 #[derive(Debug)]
 pub(in crate::call) struct RetryState {
     access: Access,
-    is_large: bool,
+    /// Whether an attempt may take two thirds of the time.
+    is_slow: bool,
     /// Whether a failed attempt may have had an effect.
     may_change: bool,
     started: Duration,
@@ -218,7 +220,7 @@ impl RetryState {
     ) -> Self {
         Self {
             access,
-            is_large: false,
+            is_slow: false,
             may_change: access == Access::Write,
             started: now,
             tried_before: Duration::ZERO,
@@ -248,9 +250,9 @@ impl RetryState {
         }
     }
 
-    /// Gives the attempts of a large request more time.
-    pub(in crate::call) fn set_large(&mut self, is_large: bool) {
-        self.is_large = is_large;
+    /// Gives the attempts more time from now on, if they are expected to be slow.
+    pub(in crate::call) fn expect_slow(&mut self, is_slow: bool) {
+        self.is_slow |= is_slow;
     }
 
     /// Keeps the call at a busy node. The rest of the timeout is left for other owners.
@@ -417,7 +419,7 @@ impl RetryState {
     /// Returns how long an attempt that begins now may take.
     pub(in crate::call) fn attempt_timeout(&self, now: Duration) -> Duration {
         let left = self.deadline.saturating_sub(now);
-        let thirds = if self.is_large { 2 } else { 1 };
+        let thirds = if self.is_slow { 2 } else { 1 };
         if self.max_retries == 0 {
             left
         } else {
