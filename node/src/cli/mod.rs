@@ -432,7 +432,7 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
         Command::Demo(options) => demo::run(&options, &global),
         Command::Setup(options) => setup::run(&options, output),
         Command::Server(options) => server::run(&options),
-        Command::Gateway(options) => block_on(gateway::run(options, &global))?,
+        Command::Gateway(options) => gateway::run(options, &global),
         Command::Redis(options) => redis::run(options, &global),
         Command::RedisMove(command @ MoveCommand::Check { .. }) => block_on(command.run(&global))?,
         Command::RedisMove(command) => block_on(command.run(&local_node::complete(&global)?))?,

@@ -1,4 +1,4 @@
-//! What `gateway` and `redis` share: who may reach them, renewed certificates, and signals.
+//! What `gateway` and `redis` share: who may reach them, renewed certificates, threads and signals.
 
 use std::io::{self, IsTerminal};
 use std::net::SocketAddr;
@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use clap::Args;
 use rustls::ServerConfig;
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -53,6 +54,9 @@ pub(super) struct ExposureOptions {
     /// 4MiB. Above it, the connection that holds the most is closed.
     #[arg(long, value_name = "SIZE", value_parser = parse_memory)]
     pub(super) client_memory: Option<usize>,
+    /// The threads that serve connections; by default one for each core, up to 8.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..))]
+    threads: Option<u8>,
 }
 
 fn parse_memory(text: &str) -> Result<usize, String> {
@@ -71,6 +75,18 @@ pub(super) struct Exposure {
 }
 
 impl ExposureOptions {
+    /// Starts the threads that serve connections.
+    pub(super) fn runtime(&self) -> anyhow::Result<Runtime> {
+        let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(8));
+        let mut builder = Builder::new_current_thread();
+        if let threads @ 2.. = self.threads.map_or(cores, usize::from) {
+            builder = Builder::new_multi_thread();
+            builder.worker_threads(threads);
+        }
+        let runtime = builder.enable_all().build();
+        runtime.context("the threads that serve connections cannot be started")
+    }
+
     /// `plain` is the flag that allows any address without TLS, and whether it was given.
     pub(super) fn check(
         &self,

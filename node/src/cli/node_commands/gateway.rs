@@ -37,7 +37,11 @@ pub(crate) struct GatewayOptions {
 }
 
 /// Serves until a signal arrives.
-pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
+pub(crate) fn run(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
+    options.exposure.runtime()?.block_on(serve(options, global))
+}
+
+async fn serve(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
     let output = global.output();
     let plain = ("--allow-plain-http", options.allow_plain_http);
     let (builder, exposure) = options.exposure.check(global, options.listen, plain)?;

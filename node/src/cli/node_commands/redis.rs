@@ -2,11 +2,9 @@
 
 use std::net::SocketAddr;
 
-use anyhow::Context;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
-use tokio::runtime::Builder;
 
 use super::exposure::{ExposureOptions, start_log, stop_signal};
 use client_commands::connect::GlobalOptions;
@@ -69,9 +67,6 @@ pub(crate) struct RedisOptions {
     /// Listen on any address without TLS, although the token and all data can then be overheard.
     #[arg(long, conflicts_with = "tls_cert")]
     allow_plain: bool,
-    /// The threads that serve connections; by default one for each core, up to 8.
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..))]
-    threads: Option<u8>,
 }
 
 /// A pattern would match no key, and the locks would silently be ordinary keys.
@@ -92,15 +87,7 @@ pub(super) fn parse_pattern(text: &str) -> Result<String, &'static str> {
 
 /// Serves until a signal arrives.
 pub(crate) fn run(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
-    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(8));
-    let mut builder = Builder::new_current_thread();
-    if let threads @ 2.. = options.threads.map_or(cores, usize::from) {
-        builder = Builder::new_multi_thread();
-        builder.worker_threads(threads);
-    }
-    let runtime = builder.enable_all().build();
-    let runtime = runtime.context("the threads of the front cannot be started")?;
-    runtime.block_on(serve(options, global))
+    options.exposure.runtime()?.block_on(serve(options, global))
 }
 
 async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
