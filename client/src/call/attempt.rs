@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use super::ClientCore;
 use super::cause::cause_of;
 use super::connections::NodeError;
+use super::lanes::Lane;
 use super::progress::AttemptError;
 use super::request::{is_large, queued_access, weight};
 use crate::admission::CallPermit;
@@ -76,11 +77,12 @@ impl ClientCore {
         mut timing: AttemptTiming,
         mut permit: Option<CallPermit>,
     ) -> Result<Response, AttemptError> {
-        let connection = match self.connections.open(&self.map(), node) {
-            Some(connection) if !timing.awaits_ping => connection,
+        let lane = match self.connections.lane(&self.map(), node) {
+            Some(lane) if !timing.awaits_ping => lane,
             // Boxed, because few attempts need this future.
-            _ => Box::pin(self.connect(node, &mut timing)).await?,
+            _ => Lane::new(Box::pin(self.connect(node, &mut timing)).await?),
         };
+        let connection = lane.connection();
         let access = measured_access(request);
         let is_measured = access.is_some() && !is_large(request);
         let mut sample = access
@@ -89,7 +91,7 @@ impl ClientCore {
         if let Some(permit) = &mut permit {
             permit.handle_sent(self.clock.now(), connection.rtt());
         }
-        let result = self.send(node, &connection, request, timing).await;
+        let result = self.send(node, connection, request, timing).await;
         if let (Ok(_), Some(sample)) = (&result, &mut sample) {
             sample.handle_answer();
         }

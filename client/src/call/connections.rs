@@ -1,5 +1,5 @@
 //! The client's connections: one for each node, opened when it is first needed and again after it
-//! was lost.
+//! was lost. A busy client adds further ones (`lanes`), which end with the first.
 //!
 //! Connecting runs in its own task. If the caller stops waiting, the task goes on, so the next
 //! caller finds the connection ready or nearly so. There is at most one such task for each node.
@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::cause::cause_of;
+use super::lanes::{Lane, Lanes};
 use crate::lock::lock;
 use crate::routing::ClusterMap;
 use ring::{ClusterId, NodeId};
@@ -44,6 +45,7 @@ pub(super) struct Connections {
 pub(super) struct NodeConnection {
     pub(super) connection: Connection,
     pub(super) forming: Forming,
+    lanes: Arc<Lanes>,
 }
 
 #[derive(Debug, Clone)]
@@ -92,9 +94,26 @@ impl Connections {
 
     /// Returns the connection to a node of the map's forming, if it is open.
     pub(super) fn open(&self, map: &ClusterMap, node: NodeId) -> Option<Connection> {
-        let last = self.last(node)?;
-        let is_usable = !last.connection.is_closed() && !map.is_foreign(Some(last.forming.id));
-        is_usable.then_some(last.connection)
+        self.usable(map, node).map(|open| open.connection)
+    }
+
+    /// Works like [`Self::open`], but spreads the calls of a busy client over the node's shards.
+    pub(super) fn lane(&self, map: &ClusterMap, node: NodeId) -> Option<Lane> {
+        let open = self.usable(map, node)?;
+        let lane = open.lanes.choose();
+        if open.lanes.poll_growth() {
+            let expect = Expect {
+                cluster: map.cluster(),
+                node: Some(node),
+            };
+            (self.runtime).spawn(open.add_lanes(Arc::clone(&self.connector), expect));
+        }
+        Some(lane)
+    }
+
+    fn usable(&self, map: &ClusterMap, node: NodeId) -> Option<NodeConnection> {
+        let last = self.last(node).filter(|last| !last.connection.is_closed());
+        last.filter(|last| !map.is_foreign(Some(last.forming.id)))
     }
 
     /// Describes the connection to a node. Without one, the round trip is the longest to any node.
@@ -300,9 +319,26 @@ impl NodeConnection {
             },
         };
         Ok(Self {
+            lanes: Arc::new(Lanes::new(connection.clone(), forming.shards)),
             connection,
             forming,
         })
+    }
+
+    /// Opens a connection for each further shard. A refusal, such as at the node's limit of
+    /// connections, only leaves the calls on fewer shards.
+    async fn add_lanes(self, connector: Arc<Connector>, expect: Expect) {
+        let address = self.connection.peer_address().to_string();
+        for _ in 1..self.forming.shards {
+            let connected = connector.connect(&address, Alpn::Client, Some(expect));
+            let Ok(connection) = connected.await else {
+                return;
+            };
+            match Self::open(connection).await {
+                Ok(new) if new.forming.id == self.forming.id => self.lanes.add(new.connection),
+                Ok(_) | Err(_) => return,
+            }
+        }
     }
 }
 

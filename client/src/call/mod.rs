@@ -13,6 +13,7 @@ mod connections;
 mod departure;
 mod find;
 mod find_within;
+mod lanes;
 mod lifecycle;
 mod map_refresh;
 mod observe;

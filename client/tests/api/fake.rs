@@ -330,6 +330,7 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
             reserved_1: false,
             reserved_2: false,
             format: state.format,
+            shards: 1,
         })),
         request => {
             let (request, is_in_session) = without_session(request);

@@ -30,6 +30,9 @@ pub struct Forming {
     /// nodes before 0.7.0, so that a client can tell why it refuses their cluster.
     #[serde(default)]
     pub format: u8,
+    /// The node's shards, each of which serves other connections. 0 from nodes of 0.7.0.
+    #[serde(default)]
+    pub shards: u8,
 }
 
 /// A node that has a certificate of this cluster, and belongs to another forming.

@@ -273,6 +273,7 @@ impl<C: Client, P> Server<C, P> {
             if let Response::Forming(forming) = &mut response {
                 self.map_digest = self.map_digest.or_else(|| self.hash_map());
                 forming.map_digest = self.map_digest;
+                forming.shards = self.shards;
             }
             self.api.conceal(waiter.client.requester(), &mut response);
             self.respond(now, waiter, RequestKind::Cluster, response);

@@ -96,6 +96,8 @@ pub use vnode_managers::RowsWithClock;
 #[derive(Debug)]
 pub struct Server<C, P> {
     here: Hello,
+    /// The number of the node's shards.
+    shards: u8,
     api: ClientApi,
     coordinator: Coordinator,
     accounts: Accounts,
@@ -160,6 +162,7 @@ impl<C: Client, P> Server<C, P> {
         let control_plane = |control| Box::new(ControlPlane::new(now, control, setup.shard));
         Self {
             here: setup.here,
+            shards: u8::try_from(setup.shard.count()).unwrap_or(u8::MAX),
             api: ClientApi::new(node).with_limits(setup.limits),
             coordinator: Coordinator::new(node, setup.coordinator),
             accounts: Accounts::new(setup.accounts, setup.seed),

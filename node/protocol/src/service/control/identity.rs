@@ -36,6 +36,7 @@ impl Control {
             map_digest: None,
             reserved_2: false,
             format: state.gate.format,
+            shards: 0,
         })
     }
 }
