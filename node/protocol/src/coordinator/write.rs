@@ -305,6 +305,7 @@ impl Write {
                     changes,
                     archives: Vec::new(),
                     finished: self.operation.command.finished,
+                    is_compact: false,
                 };
                 self.kept = self
                     .operation

@@ -71,6 +71,7 @@ use crate::service::control::{Control, Update};
 use crate::vnode::core::Limits;
 use accounts::Accounts;
 use clients::{PendingOperation, WaitingClient};
+use common::gate::Gate;
 use common::time::{Moment, Time};
 use control_plane::ControlPlane;
 use peers::Peers;
@@ -128,6 +129,8 @@ pub struct Server<C, P> {
     ring: Option<(u64, Ring)>,
     /// The buckets that are dropped in the agreed state. The vnode managers learn of them later.
     dropped: DroppedBuckets,
+    /// Every node with a role reads the compact form of changes.
+    sends_compact: bool,
     /// When a read was served last, if the vnode managers have not heard of it.
     served: Option<Time>,
     /// The operations that began after their deadline.
@@ -183,6 +186,7 @@ impl<C: Client, P> Server<C, P> {
             map_digest: None,
             ring: None,
             dropped: DroppedBuckets::default(),
+            sends_compact: false,
             served: None,
             expired: 0,
             control_plane: setup.control.map(control_plane),
@@ -239,7 +243,10 @@ impl<C: Client, P> Server<C, P> {
             Update::Admitted { peer, instance } => self.peers.admit(*peer, *instance),
             Update::Confirmed(peer, is_confirmed) => self.confirm(*peer, *is_confirmed),
             Update::Ring { number, ring, .. } => self.ring = Some((*number, Ring::clone(ring))),
-            Update::Cluster(state) => self.dropped = state.buckets.dropped(),
+            Update::Cluster(state) => {
+                self.dropped = state.buckets.dropped();
+                self.sends_compact = state.gate.format >= Gate::COMPACT;
+            }
             Update::Members(_)
             | Update::Hello { .. }
             | Update::Health(..)

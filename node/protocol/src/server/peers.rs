@@ -186,7 +186,7 @@ impl<C: Client, P> Server<C, P> {
         &mut self,
         now: Moment,
         all: impl IntoIterator<Item = (NodeId, Caller)>,
-        request: PeerRequest,
+        mut request: PeerRequest,
         until: Time,
     ) {
         let mut calls = Calls::new();
@@ -198,6 +198,9 @@ impl<C: Client, P> Server<C, P> {
             }
         }
         if !calls.is_empty() {
+            if self.sends_compact {
+                request.make_compact();
+            }
             let left = until.since(now.time);
             let request = NodeRequest::Replica { left, request };
             self.emit(Effect::Call { calls, request });

@@ -254,6 +254,7 @@ pub(super) fn written_cluster(nodes: u64) -> (StepCluster, Vec<Replicate>) {
                 changes,
                 archives: Vec::new(),
                 finished: None,
+                is_compact: false,
             });
         }
     }

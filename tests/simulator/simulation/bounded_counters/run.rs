@@ -205,6 +205,7 @@ impl CounterRun {
                     changes,
                     archives: Vec::new(),
                     finished: None,
+                    is_compact: false,
                 })
             }
             Sending::Again(dots) => PeerRequest::Again(Again {

@@ -16,8 +16,9 @@ use super::state_file::StateWriter;
 use protocol::cluster::{ClusterState, Hello};
 use protocol::control::{self, Control, ControlSetup, LayoutJob, Update};
 use protocol::keys::DroppedBuckets;
+use protocol::messages::{PeerRequest, codec};
 use protocol::server::{
-    Effect, FinishedJob, Job, Measurements, Notice, Queued, Server, ServerSetup,
+    Effect, FinishedJob, Job, Measurements, NodeRequest, Notice, Queued, Server, ServerSetup,
 };
 use protocol::shards::Shard;
 use protocol::time::Moment;
@@ -158,6 +159,7 @@ impl Simulation {
     fn carry_out(&mut self, node: usize, now: Moment, effect: Effect<SimClient, SimPeer>) {
         match effect {
             Effect::Call { calls, request } => {
+                check_compact_form(&request);
                 for (peer, caller) in calls {
                     self.start_call(node, peer, caller, request.clone());
                 }
@@ -283,5 +285,21 @@ impl Simulation {
                 stack.server.handle_job(now, made);
             }
         });
+    }
+}
+
+/// Checks that the compact form of a request's changes loses nothing. Simulated requests travel
+/// without being encoded.
+fn check_compact_form(request: &NodeRequest) {
+    if let NodeRequest::Replica { request, .. } = request
+        && (matches!(request, PeerRequest::Intent(..))
+            || request.as_replicate().is_some_and(|it| it.is_compact))
+    {
+        let decoded = codec::encode(request).and_then(|bytes| PeerRequest::decode(&bytes));
+        assert_eq!(
+            decoded.as_ref(),
+            Ok(request),
+            "the encoding has changed a request"
+        );
     }
 }

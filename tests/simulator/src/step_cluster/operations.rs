@@ -93,6 +93,7 @@ impl StepCluster {
             changes,
             archives: Vec::new(),
             finished: None,
+            is_compact: false,
         }
     }
 

@@ -1,8 +1,10 @@
 //! Messages about the intents of conditional writes ([`crate::node::intents`]).
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
-use super::{Bundle, encoded};
+use super::{Bundle, compact, encoded};
 use crate::base::event::Event;
 use crate::base::keys::KeyPrefix;
 use crdt::Clock;
@@ -27,7 +29,11 @@ pub struct Intent {
     #[serde(with = "encoded")]
     pub needs: DotSet,
     /// The planned events with their whole rows, which any owner can absorb like a pull.
-    pub changes: Bundle,
+    #[serde(
+        serialize_with = "compact::serialize_bundle",
+        deserialize_with = "compact::deserialize_bundle"
+    )]
+    pub changes: Arc<Bundle>,
 }
 
 /// A vnode's greatest promise and last vote. No pull or full sync carries a pledge.
@@ -123,7 +129,7 @@ impl Intent {
         Self {
             ballot: self.ballot,
             needs: self.changes.events.iter().map(|event| event.dot).collect(),
-            changes: Bundle::default(),
+            changes: Arc::default(),
         }
     }
 

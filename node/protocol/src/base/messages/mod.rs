@@ -24,6 +24,7 @@
 //! | [`Turn`] | [`PeerReply::Consent`] | conditional writes before the gate: asks for the turn |
 
 pub mod codec;
+mod compact;
 mod comparison;
 mod encoded;
 mod excerpt;
@@ -134,6 +135,18 @@ impl PeerRequest {
             None
         }
     }
+
+    /// Lets several deltas travel in their compact form, which only nodes behind the gate read.
+    pub(crate) fn make_compact(&mut self) {
+        let replicate = if let Self::Replicate(replicate) = self {
+            replicate
+        } else if let Self::Relay(relay) = self {
+            &mut relay.replicate
+        } else {
+            return;
+        };
+        replicate.is_compact = replicate.changes.len() > 1;
+    }
 }
 
 /// The reply to a [`PeerRequest`].
@@ -226,7 +239,8 @@ impl Change {
 }
 
 /// New deltas for a vnode. The events of one atomic batch are sent together.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(from = "compact::ReceivedReplicate")]
 pub struct Replicate {
     pub vnode: VnodeId,
     /// The durability required before acknowledging.
@@ -234,11 +248,11 @@ pub struct Replicate {
     /// The changes, in the order of their dots.
     pub changes: Vec<Change>,
     /// The archives omitted from the deltas' contexts, as pairs of change index and archive name.
-    #[serde(default)]
     pub archives: Vec<(usize, u64)>,
     /// The client's finished operations. `None` unless the client will also report on this write.
-    #[serde(default)]
     pub finished: Option<Finished>,
+    /// Whether the changes travel in their compact form. The server sets this as it sends them.
+    pub is_compact: bool,
 }
 
 impl Replicate {

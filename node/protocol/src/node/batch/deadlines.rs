@@ -200,6 +200,7 @@ mod tests {
             changes: Vec::new(),
             archives: Vec::new(),
             finished: None,
+            is_compact: false,
         }));
         assert!(!copy.is_overdue(at(1_000_000)));
     }

@@ -372,6 +372,7 @@ impl Replication<'_> {
             changes: changes.to_vec(),
             archives: Vec::new(),
             finished: None,
+            is_compact: false,
         };
         for peer in self.neighbours(id) {
             let request = PeerRequest::Replicate(replicate());

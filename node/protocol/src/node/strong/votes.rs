@@ -202,6 +202,7 @@ impl Owner<'_, '_> {
             changes: vec![change],
             archives: Vec::new(),
             finished: None,
+            is_compact: false,
         });
         let view = &self.state.view;
         Round {

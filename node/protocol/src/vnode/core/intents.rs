@@ -5,6 +5,7 @@
 //! which is thrown away.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::base::command::{Command, Rejected, Sending, Written};
 use crate::base::event::Event;
@@ -206,7 +207,7 @@ impl Vnode {
         Intent {
             ballot,
             needs,
-            changes,
+            changes: Arc::new(changes),
         }
     }
 

@@ -183,6 +183,7 @@ fn a_new_key_does_not_get_the_end_of_an_old_one_whose_row_names_a_missing_event(
             changes,
             archives: Vec::new(),
             finished: None,
+            is_compact: false,
         });
         owners.cluster.ask(third, first, replicate);
         owners.add(0, "x", After(SOON));

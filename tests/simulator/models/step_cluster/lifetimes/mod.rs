@@ -481,6 +481,7 @@ fn a_version_whose_lifetime_row_is_lost_keeps_its_end() {
         changes,
         archives: Vec::new(),
         finished: None,
+        is_compact: false,
     };
     owners.heal();
     owners.cluster.ask(

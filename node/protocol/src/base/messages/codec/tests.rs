@@ -123,6 +123,7 @@ fn replicate() -> Replicate {
         changes: vec![change(), change()],
         archives: Vec::new(),
         finished: None,
+        is_compact: false,
     }
 }
 

@@ -160,6 +160,7 @@ fn the_largest_write_with_a_long_key_fits_into_a_message() {
         changes: changes(&written).to_vec(),
         archives: Vec::new(),
         finished: None,
+        is_compact: false,
     }));
     assert!(message.unwrap().len() <= MAX_MESSAGE);
 }
