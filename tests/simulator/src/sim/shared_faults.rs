@@ -15,7 +15,7 @@ use super::simulation::Simulation;
 use crate::invariants::Violation;
 use protocol::vnode::Vnode;
 use ring::VnodeId;
-use wire::{FailureKind, Mutation, Request, Response, StrongAction, WriteItem};
+use wire::{FailureKind, Mutation, Request, Response, State, StrongAction, WriteItem};
 
 impl Simulation {
     /// Gives one of the run's faults to the region of a node, or to some owners of a busy key.
@@ -108,7 +108,7 @@ impl Simulation {
         let can_vote = !owners.iter().any(is_catching_up);
         for round in 0..owners.len() as u64 {
             let read = self.monotonic_read(vnode, round);
-            self.expect_success(owners, &read)?;
+            let before = self.expect_success(owners, &read)?;
             for write in self.writes_of_round(vnode, round) {
                 let delete = removal_of(write);
                 if matches!(delete, Request::Strong(_)) && !can_vote {
@@ -120,9 +120,14 @@ impl Simulation {
                 }
             }
             let was_acknowledged = 2 * round < owners.len() as u64;
-            if let Response::Read(shown) = self.expect_success(owners, &read)?
+            let after = self.expect_success(owners, &read)?;
+            // One owner alone has the backlog, so a delete covers it for sure only once a monotonic
+            // read has shown it.
+            let is_uncovered = shows_backlog(&after) && !shows_backlog(&before);
+            if let Response::Read(shown) = after
                 && shown.state.is_something()
                 && was_acknowledged
+                && !is_uncovered
             {
                 return Err(("removals", format!("{read:?} shows a deleted write")));
             }
@@ -161,6 +166,7 @@ impl Simulation {
     fn write_backlog(&mut self, vnode: VnodeId, owner: usize) -> Result<(), Violation> {
         let mut request = self.probe_in(vnode, probes::BUCKET, Wish::Write, 0);
         if let Request::Write(write) = &mut request {
+            write.items[0].edits[0].mutation = Mutation::Put(BACKLOG.to_vec().into());
             let item = |sort: u16| WriteItem {
                 sort: sort.to_be_bytes().to_vec().into(),
                 ..write.items[0].clone()
@@ -269,6 +275,11 @@ impl Simulation {
     }
 }
 
+fn shows_backlog(response: &Response) -> bool {
+    let backlog = State::Register(Some(BACKLOG.to_vec().into()));
+    matches!(response, Response::Read(read) if read.state == backlog)
+}
+
 /// Turns the write of a probe into the removal of its key.
 fn removal_of(mut request: Request) -> Request {
     if let Request::Write(write) = &mut request {
@@ -289,4 +300,6 @@ const FAULTS: [Feature; 5] = [
     Feature::SlowDisks,
 ];
 
+/// The value of the keys in a backlog, which no other probe writes.
+const BACKLOG: &[u8] = &[0xbb];
 const ATTEMPT: Instant = 8 * SECOND;
