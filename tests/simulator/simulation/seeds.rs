@@ -76,8 +76,9 @@ fn a_seed_always_gives_the_same_trace() {
 /// How many seeds always run, from 0.
 const SMALL_SEEDS: u64 = 5_000;
 const LARGE_SEEDS: u64 = 100;
-/// Large seeds for paths that the others miss: the first loses a session, and the second has a key
-/// that is too large for a watcher, as one in thirty plans with `Watchers` and `SmallMessages` has.
+/// Large seeds for paths that the others miss. In this order, they have a backup that fails, a
+/// removed node that is refused, a lost session, and a key that is too large for a watcher.
 /// If a path is no longer taken, `make sim WORLD=large` prints seeds that take it. One in six plans
-/// with n = 1, `Sessions` and `MachineCrashes` loses a session.
-const SEEDS_OF_RARE_PATHS: [u64; 2] = [180, 391];
+/// with n = 1, `Sessions` and `MachineCrashes` loses a session, and one in thirty with `Watchers`
+/// and `SmallMessages` has such a key.
+const SEEDS_OF_RARE_PATHS: [u64; 4] = [131, 222, 228, 391];
