@@ -138,6 +138,11 @@ impl Readers {
         None
     }
 
+    /// Returns true if a further read would wait behind several others.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.pool.lock().reads.len() >= BEHIND
+    }
+
     /// Wakes threads for the queued reads. Reading a row from the page cache is faster than waking
     /// a thread, so one thread reads all such rows. Reads that wait for the disk get a thread each.
     pub(crate) fn wake(&self) {
@@ -256,6 +261,8 @@ impl ReaderParts {
 
 /// Enough threads to keep a fast disk busy. The shards divide them among themselves.
 const READERS: u64 = 8;
+/// So many long reads take a good part of the time that a coordinator waits for an owner.
+const BEHIND: usize = 2;
 /// The most reads that wait for the disk. More are refused as overload, and other owners are asked.
 const MAX_WAITING: usize = 4_096;
 /// A list holds many reads, and the rows that it has so far.

@@ -114,12 +114,21 @@ impl RequestHandler {
                 return now;
             }
         }
-        let read_memory = || read_memory(&self.store, &self.views, &self.limits, &input);
+        // A coordinator that waits long for its own page asks all owners for theirs, which would
+        // multiply the work just when the readers cannot keep up.
+        let is_own_page = matches!(&input, Input::Read { read, .. } if read.selection.is_page());
+        let reach = match is_own_page && self.readers.is_behind() {
+            true => Reach::AllRows,
+            false => Reach::FewRows,
+        };
+        let read_memory = || read_memory(&self.store, &self.views, &self.limits, &input, reach);
         let rows = match input.as_read().map(|read| &read.selection) {
             Some(Selection::Row(row)) if self.store.lacks(row) => {
                 self.state.read_probes.run(read_memory)
             }
-            Some(page) if page.is_page() && !self.store.has_small(page) => {
+            Some(page)
+                if reach == Reach::FewRows && page.is_page() && !self.store.has_small(page) =>
+            {
                 self.state.page_probes.run(read_memory)
             }
             _ => read_memory(),
@@ -223,14 +232,22 @@ impl RequestHandler {
     }
 }
 
-/// Reads a few rows from memory only. `None` means that a reader thread has to do the read, and
-/// `Some(None)` that the committer has to.
+/// How much a read may take on the network thread.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reach {
+    FewRows,
+    AllRows,
+}
+
+/// Reads from memory only. `None` means that a reader thread has to do the read, and `Some(None)`
+/// that the committer has to.
 #[expect(clippy::option_option, reason = "two places can take over")]
 fn read_memory(
     store: &SharedStore,
     views: &Views,
     limits: &Limits,
     input: &Input,
+    reach: Reach,
 ) -> Option<Option<RowsWithClock>> {
     let Some(read) = input.as_read() else {
         return Some(None);
@@ -238,7 +255,11 @@ fn read_memory(
     let mut rows = None;
     let engine = store.try_borrow()?;
     let is_complete = engine.read_memory(&mut |source| {
-        rows = QuickSource::run(source, |source| views.read(read, limits, source));
+        let read = |source: &dyn Source| views.read(read, limits, source);
+        rows = match reach {
+            Reach::FewRows => QuickSource::run(source, read),
+            Reach::AllRows => Some(read(source)),
+        };
     });
     rows.filter(|rows| is_complete && (rows.is_some() || !views.is_worth_waiting(read, &*engine)))
 }
