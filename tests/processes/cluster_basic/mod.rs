@@ -3,6 +3,7 @@
 //! and of large maps.
 
 mod addresses;
+mod busy_clients;
 mod certificates;
 mod finished_operations;
 mod init;
