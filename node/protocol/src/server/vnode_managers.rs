@@ -108,8 +108,12 @@ impl<C: Client, P> Server<C, P> {
 
     /// Hands the request of a peer to the vnode managers.
     pub(super) fn submit_request(&mut self, now: Moment, input: Input, bytes: usize) {
-        if input.as_read().is_some() {
-            return self.read_for_peer(now, input);
+        if let Input::Request {
+            from, call, until, ..
+        } = input
+            && input.as_read().is_some()
+        {
+            return self.read_for_peer(now, (from, call), until, input);
         }
         // Pages give way to clients, and the vnode manager does not see most reads.
         if let Input::Request {
@@ -136,15 +140,15 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// Begins a peer's read. A page may first have to wait for memory.
-    fn read_for_peer(&mut self, now: Moment, input: Input) {
+    fn read_for_peer(
+        &mut self,
+        now: Moment,
+        (from, call): (NodeId, u64),
+        until: Time,
+        input: Input,
+    ) {
         let page = input.as_read().filter(|read| read.selection.is_page());
-        let (
-            Some(bytes),
-            &Input::Request {
-                from, call, until, ..
-            },
-        ) = (page.map(|page| page.selection.most_bytes()), &input)
-        else {
+        let Some(bytes) = page.map(|page| page.selection.most_bytes()) else {
             return self.begin_read(now, input);
         };
         if self.pages_for_peers.try_begin(call, bytes) {
@@ -157,13 +161,8 @@ impl<C: Client, P> Server<C, P> {
             deadline: until,
             read: input,
         };
-        if let Some(refusal) = self
-            .pages_for_peers
-            .wait(waiting)
-            .err()
-            .and_then(|read| read.refused())
-        {
-            self.handle_output(now, refusal);
+        if let Err(read) = self.pages_for_peers.wait(waiting) {
+            self.answer_read(now, &read, Err(Refusal::Overloaded));
         }
     }
 

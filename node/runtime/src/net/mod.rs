@@ -15,6 +15,7 @@ mod seeds;
 use std::time::Duration;
 
 use bytes::Bytes;
+
 use transport::{Limits, ReplyTo};
 
 pub(crate) use accept::CLOSE_TIMEOUT;

@@ -37,8 +37,8 @@ impl Syncer {
         let thread = thread::Builder::new().name("syncer".to_owned());
         let thread = thread.spawn(move || {
             while wanted.recv().is_ok() {
-                // The borrow comes first. A committer that waits for this sync holds the store, and a
-                // later borrow would queue behind a shard that waits to reopen the store.
+                // Borrow before taking the turn to sync. Otherwise this thread could wait for a
+                // shard that reopens the store, and that shard for one that awaits the turn.
                 let engine = store.borrow();
                 let result = (views.barriers).raise(Durability::Synced, |it| engine.barrier(it));
                 drop(engine);

@@ -284,7 +284,7 @@ impl RowCache {
         }
     }
 
-    /// Replaces a row. `None` only drops the old row, so a deletion takes no place from rows in use.
+    /// Replaces a row. `None` only drops the old row, and so takes no place from rows in use.
     fn replace(&self, key: &[u8], row: Option<&[u8]>) {
         let removals = self.removals.last();
         let set = |cache: &Cache<Key, Cached, Size>, row: Option<&[u8]>| match row.map(Box::from) {
