@@ -118,7 +118,7 @@ fn is_own(edit: &Edit) -> bool {
         }
 }
 
-/// What the outermost fields of a benchmark's documents start with.
+/// The prefix of the outermost field names in a benchmark's documents.
 const DOCUMENT_FIELD: &[u8] = b"bench-";
 /// Keys that are read at a time.
 const CONCURRENCY: usize = 64;

@@ -28,7 +28,7 @@ pub(super) struct ListWriter<'a> {
     last_key: &'a [u8],
 }
 
-/// Decodes what a [`ListWriter`] has encoded.
+/// Decodes the lists of a [`ListWriter`].
 pub(super) struct ListReader<'a> {
     decoder: Decoder<'a>,
     last_key: Vec<u8>,
