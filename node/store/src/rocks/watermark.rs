@@ -25,8 +25,8 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Debug)]
 pub(super) struct Watermark {
     path: PathBuf,
-    /// The sequence number that this process has written last.
-    written: Mutex<Option<u64>>,
+    /// The open file, and the sequence number that this process has written last.
+    written: Mutex<Option<(File, u64)>>,
 }
 
 impl Watermark {
@@ -47,19 +47,19 @@ impl Watermark {
     /// Records a successful sync of everything up to `sequence`.
     pub(super) fn advance(&self, sequence: u64) {
         let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
-        // The log is synced either way, and the next sync tries again.
-        if *written < Some(sequence) && self.write(sequence).is_ok() {
-            *written = Some(sequence);
+        if written.as_ref().is_none_or(|&(_, last)| last < sequence) {
+            let file = written.take().map(|(file, _)| file);
+            // The log is synced either way, and the next sync tries again.
+            *written = self.write(file, sequence).ok().zip(Some(sequence));
         }
     }
 
-    fn write(&self, sequence: u64) -> io::Result<()> {
-        let file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(&self.path)?;
-        file.write_all_at(&encode(sequence), 0)
+    fn write(&self, file: Option<File>, sequence: u64) -> io::Result<File> {
+        let mut options = File::options();
+        options.write(true).create(true).truncate(false);
+        let file = file.map_or_else(|| options.open(&self.path), Ok)?;
+        file.write_all_at(&encode(sequence), 0)?;
+        Ok(file)
     }
 }
 
