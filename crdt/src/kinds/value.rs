@@ -77,8 +77,10 @@ pub fn siblings(row: &Row) -> Vec<Sibling> {
 #[must_use]
 pub fn latest(row: &Row) -> Option<Sibling> {
     let rank = |sibling: &Sibling| (!is_default(sibling.hlc), sibling.hlc, sibling.dot);
-    let best = siblings(row).into_iter().max_by_key(rank)?;
-    if !is_default(best.hlc) {
+    if row.versions().len() > 1
+        && let Some(best) = siblings(row).into_iter().max_by_key(rank)
+        && !is_default(best.hlc)
+    {
         return Some(best);
     }
     let attempts = row.versions().iter().map(|(&dot, version)| Sibling {
