@@ -62,6 +62,13 @@ pub struct Encoder {
     bytes: Vec<u8>,
 }
 
+impl From<Vec<u8>> for Encoder {
+    /// Continues after these bytes.
+    fn from(bytes: Vec<u8>) -> Self {
+        Self { bytes }
+    }
+}
+
 impl Encoder {
     /// Creates an empty buffer with capacity for `capacity` bytes.
     #[inline]

@@ -31,7 +31,8 @@ impl Gate {
     pub const SUPPORTED: u8 = 10;
     /// The format from which the owners choose conditional writes, and no longer take turns.
     pub const INTENTS: u8 = 10;
-    /// The format from which the changes of one write travel without repeating what they share.
+    /// The format from which the changes of one write are sent and logged without repeating what
+    /// they share.
     pub const COMPACT: u8 = 10;
 
     /// Returns the gate of a cluster that was created in this format.

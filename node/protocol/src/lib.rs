@@ -26,8 +26,8 @@ mod service;
 pub mod vnode;
 
 pub use base::{
-    archives, bucket_index, cost, disk_space, event, field_index, keys, lifetimes, marks, messages,
-    proposals, storage,
+    archives, bucket_index, cost, disk_space, event, field_index, keys, lifetimes, log_entry,
+    marks, messages, proposals, storage,
 };
 pub use common::{health, quorum, shell, time};
 pub use node::{batch, lifecycle, repair, shards, strong, vnode_manager, watches};

@@ -181,6 +181,8 @@ pub enum Mutant {
     CapReleasesRights,
     /// The record of a retry expires after a cut, although an owner may have the first try.
     CapDropsRetryRecord,
+    /// A run leaves the event log with its last event, although earlier ones must stay.
+    RunTrimmedWhole,
     /// Records expire although a node is away that may hold other attempts.
     RecordsExpireDuringAbsence,
     /// A vnode in a full sync takes rows from an owner that lacks what the sync brings.

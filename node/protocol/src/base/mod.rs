@@ -8,7 +8,7 @@
 //! | [`storage`], [`disk_space`] | the store as an argument; write limits on a nearly full disk |
 //! | [`event`], [`command`] | a change to a row; a coordinator's write request to a vnode |
 //! | [`cost`], [`meter`] | the work and memory that a request takes; a limit on a rate |
-//! | [`log_entry`] | the stored form of an event |
+//! | [`log_entry`] | the stored form of events |
 //! | [`messages`] | messages between replicas |
 //! | [`archives`] | the old part of a clock under a name |
 //! | [`proposals`] | the rows of strong keys: claims, proposals and lease queues |
@@ -25,7 +25,7 @@ pub mod field_index;
 pub(crate) mod fingerprint;
 pub mod keys;
 pub mod lifetimes;
-pub(crate) mod log_entry;
+pub mod log_entry;
 pub mod marks;
 pub mod messages;
 pub(crate) mod meter;

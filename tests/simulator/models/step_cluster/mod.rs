@@ -60,10 +60,8 @@ fn rows() -> u64 {
 fn with_latest_values() -> VnodeManagerConfig {
     let mut config = VnodeManagerConfig::default();
     config.initial_conditions.policies = std::sync::Arc::new(protocol::vnode::Policies {
-        intents_since_ms: None,
-        is_ring_paused: false,
-        indexes: None,
         latest_buckets: [ring::BucketId(1)].into(),
+        ..Default::default()
     });
     config
 }

@@ -152,6 +152,7 @@ pub const SOMETIMES: &[&str] = &[
     "a disk was wiped",
     "a dotlog entry was trimmed",
     "a dotlog entry was trimmed unread",
+    "a run was logged",
     "a duplicate increment was cancelled",
     "a full sync was finished",
     "a share was folded",

@@ -14,6 +14,7 @@ use crdt::kinds::{Leaf, cleared};
 use crdt::{Actor, Context, Dot, Row};
 use protocol::event::{Effect, Event};
 use protocol::keys::{RowKey, StrongRow, dot_of_event_key};
+use protocol::log_entry::LoggedEvent;
 use protocol::messages::{Change, Kept, PeerReply, PeerRequest, StrongCall, Vote, codec};
 use protocol::repair::hints::kept_dot;
 use protocol::storage::{Table, WriteBatch, decode_row};
@@ -36,11 +37,7 @@ impl Simulation {
         changes: &WriteBatch,
     ) -> (LoggedEvents, ChangedRows) {
         self.record_plans(node);
-        for (table, key, value) in changes.iter() {
-            if let (Table::Dotlog, Some(value)) = (table, value) {
-                self.record_chosen(&decode(key, value));
-            }
-        }
+        logged_events(changes).for_each(|event| self.record_chosen(&event));
         for output in outputs {
             match output {
                 Output::Written {
@@ -71,10 +68,14 @@ impl Simulation {
         for (table, key, value) in changes.iter() {
             match (table, value) {
                 (Table::Dotlog, Some(value)) => {
-                    let event = decode(key, value);
-                    if let Some(vnode) = vnode_of(self.plan.bits, &event.row) {
-                        self.record_lone_event(node, actors, vnode, &event, changes);
-                        events.entry(vnode).or_default().push(event);
+                    let logged = LoggedEvent::decode_all(key, value).expect(VALID);
+                    let is_run = logged.len() > 1;
+                    self.coverage.add("a run was logged", is_run.into());
+                    for LoggedEvent { event, .. } in logged {
+                        if let Some(vnode) = vnode_of(self.plan.bits, &event.row) {
+                            self.record_lone_event(node, actors, vnode, &event, changes);
+                            events.entry(vnode).or_default().push(event);
+                        }
                     }
                 }
                 (Table::Dotlog, None) => {
@@ -160,11 +161,7 @@ impl Simulation {
     /// removed. A pull in that batch may get the row between the two. Only writes outside the
     /// ledger matter, because the ledger does not know what they cover.
     fn removable_by_others(&self, batch: &WriteBatch, lone: &Event) -> DotSet {
-        let logged: DotSet = batch
-            .iter()
-            .filter(|(table, _, value)| *table == Table::Dotlog && value.is_some())
-            .map(|(_, key, _)| dot_of_event_key(key).expect(VALID))
-            .collect();
+        let logged: DotSet = logged_events(batch).map(|event| event.dot).collect();
         let prefix = lone.row.prefix();
         let outside: DotSet = (self.ledger.entries_of(&prefix))
             .filter(|entry| entry.operation.is_none() && entry.event.operation.is_some())
@@ -553,11 +550,11 @@ fn is_removal(event: &Event) -> bool {
     effect == Some(Effect::Removal)
 }
 
-/// Decodes the event in a dotlog entry. The first byte of the value says whether its row needs to
-/// be settled.
-fn decode(key: &[u8], value: &[u8]) -> Event {
-    let dot = dot_of_event_key(key).expect(VALID);
-    Event::decode_value(dot, value.get(1..).unwrap_or_default()).expect(VALID)
+fn logged_events(batch: &WriteBatch) -> impl Iterator<Item = Event> {
+    let entries = batch.changes_of(Table::Dotlog);
+    let entries = entries.filter_map(|(key, value)| Some(LoggedEvent::decode_all(key, value?)));
+    let events = entries.flat_map(|events| events.expect(VALID));
+    events.map(|logged| logged.event)
 }
 
 const VALID: &str = "a batch holds only bytes that can be decoded";

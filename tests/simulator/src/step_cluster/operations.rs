@@ -357,6 +357,7 @@ impl StepCluster {
 fn choosing_intents(since_ms: u64) -> Policies {
     Policies {
         intents_since_ms: Some(since_ms),
+        format: common::gate::Gate::SUPPORTED,
         ..Policies::default()
     }
 }

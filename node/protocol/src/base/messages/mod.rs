@@ -49,6 +49,7 @@ use crdt::{Clock, Dot, Row};
 use ring::{NodeId, VnodeId};
 use wire::{Durability, Finished};
 
+pub(crate) use compact::{ListReader, ListWriter};
 pub use comparison::{
     Difference, Differences, Fingerprint, Fitness, Holdings, Outlook, OwnFitness,
 };

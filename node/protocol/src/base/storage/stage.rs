@@ -94,6 +94,11 @@ impl<'a> Stage<'a> {
         self.changes.delete(table, key);
     }
 
+    /// Withdraws this stage's own change of a key. Returns the value if that change was a put.
+    pub(crate) fn withdraw(&mut self, table: Table, key: &[u8]) -> Option<Vec<u8>> {
+        self.changes.withdraw(table, key)
+    }
+
     /// Removes all keys of a range, without reading them.
     pub fn delete_range(&mut self, table: Table, keys: Keys) {
         self.changes.delete_range(table, keys);

@@ -63,8 +63,18 @@ impl TableChanges {
         }
     }
 
+    /// Withdraws the change of a key.
+    pub(super) fn remove(&mut self, key: &[u8]) -> Option<Value> {
+        let only = self.only.take_if(|(only, _)| only == key);
+        only.map_or_else(|| self.many.remove(key), |(_, value)| Some(value))
+    }
+
     /// Adds later changes.
     pub(super) fn extend(&mut self, later: Self) {
+        if self.len() == 0 {
+            *self = later;
+            return;
+        }
         let later = later.only.into_iter().chain(later.many);
         later.for_each(|(key, value)| self.insert(key, value));
     }

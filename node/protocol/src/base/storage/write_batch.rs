@@ -72,6 +72,11 @@ impl WriteBatch {
         self.tables[table.index()].insert(key.into(), None);
     }
 
+    /// Withdraws the change of a key. Returns the value if that change was a put.
+    pub(super) fn withdraw(&mut self, table: Table, key: &[u8]) -> Option<Vec<u8>> {
+        self.tables[table.index()].remove(key).flatten()
+    }
+
     /// Removes all keys of a range.
     pub fn delete_range(&mut self, table: Table, keys: Keys) {
         if !keys.is_empty() {

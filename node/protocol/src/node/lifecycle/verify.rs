@@ -7,7 +7,7 @@ use crate::base::keys::{
     duplicate_range, entry_range, full_sync_key, journal_range, missing_causes_key, pledge_key,
     settling_key, successor, summary_key, vnode_end, vnode_prefix, voter_key,
 };
-use crate::base::log_entry::LogEntry;
+use crate::base::log_entry::LoggedEvent;
 use crate::base::marks::{fields, in_maps, samples, vacant};
 use crate::base::storage::{Budget, ReadAhead, Source, SourceError, Table, decode_keyed};
 use crate::base::{bucket_index, field_index};
@@ -150,7 +150,7 @@ fn check(table: Table, key: &[u8], value: &[u8]) -> Result<Option<RowKey>, Sourc
     match table {
         Table::Data => return decode_keyed(key, value).map(|keyed| Some(keyed.key)),
         Table::Dotlog => {
-            LogEntry::decode(key, value)?;
+            LoggedEvent::decode_all(key, value)?;
         }
         Table::Records => {
             operation_of_key(key).map_err(corrupt)?;

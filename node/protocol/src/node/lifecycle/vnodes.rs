@@ -30,6 +30,7 @@ use crate::node::lifecycle::topology::Topology;
 use crate::node::shards::Shard;
 use crate::vnode::core::{Conditions, Limits, Vnode, VnodeSetup};
 use crate::vnode::owners::{CatchUp, PeerView};
+use common::gate::Gate;
 use common::time::Time;
 use crdt::Clock;
 use ring::{NodeId, ReplicaCount, VnodeId};
@@ -238,6 +239,7 @@ impl Vnodes {
         let Some(vnode) = self.slots.get_mut(&id) else {
             return Ok(Err(self.refusal(id)));
         };
+        vnode.allow_runs(self.conditions.policies.format >= Gate::COMPACT);
         let (done, changes) = {
             // A nested stage keeps a half-finished change out of the batch.
             let mut own = Stage::new(&batch.stage);

@@ -143,6 +143,7 @@ impl Control {
         let policies = self.state().map(|state| Policies {
             intents_since_ms: (state.gate.format >= common::gate::Gate::INTENTS)
                 .then_some(state.gate.opened_ms),
+            format: state.gate.format,
             is_ring_paused: state.plan.transfers().is_paused,
             indexes: Some(
                 state

@@ -19,7 +19,7 @@
 //!   program that repeats a write itself is known to retry only if it passes `tried_before`.
 //! - Own writes that missed their majority may take half of that number. If the cut-off first owner
 //!   has more of them, and no spare records are left, their retries can count twice.
-//! - Kept entries may form `MOST_GAPS` runs. Beyond that the log is not cut any further, and grows
+//! - Kept entries may form `MOST_GAPS` ranges. Beyond that the log is not cut any further, and grows
 //!   until the absent owner returns or is replaced.
 //!
 //! A damaged vnode that holds the last copy of cut events stays out of use until an operator moves
@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 use crate::base::command::Rejected;
 use crate::base::event::{Effect, Event};
 use crate::base::keys::RowKey;
-use crate::base::log_entry::LogEntry;
+use crate::base::log_entry::LoggedEvent;
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
 use crate::vnode::core::summary::Summarised;
@@ -181,7 +181,7 @@ impl LogCutter<'_> {
             );
             self.state
                 .log
-                .remove_all(&gone, limits.events_per_range, stage);
+                .remove_all(&gone, limits.events_per_range, stage)?;
             debug_assert!(
                 self.state.clock.covers(self.state.log.unlogged()),
                 "the checkpoint is a subset of the clock"
@@ -193,7 +193,11 @@ impl LogCutter<'_> {
         Ok(entries.len())
     }
 
-    fn must_stay(&mut self, entry: &LogEntry, stage: &mut Stage<'_>) -> Result<bool, SourceError> {
+    fn must_stay(
+        &mut self,
+        entry: &LoggedEvent,
+        stage: &mut Stage<'_>,
+    ) -> Result<bool, SourceError> {
         let Event { row, dot, .. } = &entry.event;
         if makes_rights(&entry.event) {
             return Ok(true);
@@ -213,7 +217,7 @@ impl LogCutter<'_> {
     }
 
     /// Keeps the record of an entry that is cut, if its operation may have another attempt.
-    fn keep_record(&mut self, entry: &LogEntry) {
+    fn keep_record(&mut self, entry: &LoggedEvent) {
         mutant!(CapDropsRetryRecord => return);
         let Event { dot, operation, .. } = entry.event;
         // The first writes after a network partition fail, and are retried on the other side. Later
@@ -256,7 +260,7 @@ fn makes_rights(event: &Event) -> bool {
         && matches!(effect, Some(Effect::Increment(1..) | Effect::TakenBack(_)))
 }
 
-/// The most runs of kept entries in a vnode's log.
+/// The most ranges of kept entries in a vnode's log.
 const MOST_GAPS: usize = 256;
 /// The most retry records that a vnode keeps after a cut. Further retries are refused.
 const MOST_RETRIES: u64 = 65_536;

@@ -34,6 +34,8 @@ pub struct Policies {
     /// When an upgrade has replaced turns by intents; 0 in a cluster that has never had turns.
     /// `None` until then.
     pub intents_since_ms: Option<u64>,
+    /// The format that the cluster has turned on; 0 until the agreed state is known.
+    pub format: u8,
     /// An operator has paused the change of the ring.
     pub is_ring_paused: bool,
     /// The buckets that show only the latest of concurrent values.

@@ -42,7 +42,7 @@ impl Vnode {
     /// several applications.
     pub(crate) fn is_dropped_write(&self, dots: &DotSet, stage: &Stage<'_>) -> bool {
         let first = dots.iter().next().filter(|_| !self.dropped().is_empty());
-        let event = first.and_then(|dot| self.state.log.event(dot, stage).ok().flatten());
+        let event = first.and_then(|dot| self.state.log.reader(stage).event(dot).ok().flatten());
         event.is_some_and(|event| {
             let is_whole = dots.len() == event.last.saturating_sub(event.first) + 1;
             self.dropped().has_key(event.row.as_bytes())

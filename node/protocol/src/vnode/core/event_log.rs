@@ -12,17 +12,20 @@
 //!
 //! The unlogged dots are stored as the vnode's *checkpoint*, in the batch that removes the entries.
 //! So the clock is always the union of the checkpoint and the dots in the log.
+//!
+//! The events of one write share an entry, a *run* ([`crate::log_entry`]). A run that would be
+//! removed only in part is first split into single events.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
 use crate::base::event::Event;
 use crate::base::keys::{
-    Bounds, KeyPrefix, RowKey, StrongRow, checkpoint_key, event_key, successor, token_of,
+    KeyPrefix, RowKey, StrongRow, checkpoint_key, event_key, successor, token_of,
 };
-use crate::base::log_entry::{EntryFlags, LogEntry};
+use crate::base::log_entry::{EntryFlags, LoggedEvent, begin_run, encode_event, extend_run};
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::vnode::core::trim::has_work_at_trim;
@@ -50,6 +53,10 @@ pub(crate) struct EventLog {
     /// The latest events with the tokens of their keys, newest first.
     recent: VecDeque<(Dot, Option<Token>)>,
     size: LogSize,
+    /// Whether new entries may be runs.
+    pub(super) writes_runs: bool,
+    /// The last event and the flags of a run that the next event of its write may extend.
+    open_run: Option<(Event, EntryFlags)>,
 }
 
 /// The logged events of each row that [needs its history](needs_history), while another owner pulls
@@ -72,29 +79,30 @@ pub(super) fn needs_history(row: &RowKey) -> bool {
 }
 
 /// The estimated size of a log. Most entries are deleted unread, so a deletion subtracts the
-/// average entry size.
+/// average size of an event.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct LogSize {
-    pub(super) entries: u64,
+    pub(super) events: u64,
     /// Includes the operation records, which cannot expire while their events are logged.
     pub(super) bytes: u64,
 }
 
 impl LogSize {
-    pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
-        self.entries += 1;
-        self.bytes += (key.len() + value.len()) as u64 + RECORD_BYTES;
+    /// Adds an event that takes `bytes` in the log.
+    pub(super) fn add(&mut self, bytes: usize) {
+        self.events += 1;
+        self.bytes += bytes as u64 + RECORD_BYTES;
     }
 
-    /// Estimates the size of `entries` entries from the current average.
-    pub(super) fn of(self, entries: u64) -> Self {
-        let bytes = u128::from(self.bytes) * u128::from(entries) / u128::from(self.entries.max(1));
+    /// Estimates the size of so many events from the current average.
+    pub(super) fn of(self, events: u64) -> Self {
+        let bytes = u128::from(self.bytes) * u128::from(events) / u128::from(self.events.max(1));
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        Self { entries, bytes }
+        Self { events, bytes }
     }
 
-    fn remove(&mut self, entries: u64) {
-        *self = self.of(self.entries.saturating_sub(entries));
+    fn remove(&mut self, events: u64) {
+        *self = self.of(self.events.saturating_sub(events));
     }
 }
 
@@ -106,6 +114,27 @@ pub(crate) struct LogSearch {
     pub(crate) unlogged: DotSet,
     /// The search ended at its limit, before the last dot.
     pub(crate) is_cut: bool,
+}
+
+/// Looks up events by their dots, and decodes each run only once.
+pub(super) struct EventReader<'a> {
+    log: &'a EventLog,
+    stage: &'a Stage<'a>,
+    decoded: BTreeMap<Dot, Event>,
+}
+
+impl EventReader<'_> {
+    /// Returns the event of a dot; `None` if the log lacks the dot.
+    pub(super) fn event(&mut self, dot: Dot) -> Result<Option<Event>, SourceError> {
+        if !self.decoded.contains_key(&dot) && !self.log.unlogged.contains(dot) {
+            if self.decoded.len() > MOST_DECODED {
+                self.decoded.clear();
+            }
+            let events = LoggedEvent::of_entry_with(self.log.vnode, dot, self.stage)?;
+            (self.decoded).extend(events.into_iter().map(|it| (it.event.dot, it.event)));
+        }
+        Ok(self.decoded.get(&dot).cloned())
+    }
 }
 
 impl EventLog {
@@ -120,6 +149,8 @@ impl EventLog {
             histories: RefCell::default(),
             recent: VecDeque::new(),
             size,
+            writes_runs: false,
+            open_run: None,
         }
     }
 
@@ -182,7 +213,7 @@ impl EventLog {
         self.checkpoint(stage);
     }
 
-    /// Stages the log entry of an event.
+    /// Stages an event, in an entry of its own or at the end of a run.
     pub(super) fn append(&mut self, event: &Event, flags: EntryFlags, stage: &mut Stage<'_>) {
         debug_assert!(
             !self.unlogged.contains(event.dot),
@@ -196,10 +227,61 @@ impl EventLog {
         self.recent.truncate(RECENT_EVENTS - 1);
         self.recent
             .push_front((event.dot, token_of(event.row.as_bytes())));
-        let entry = LogEntry::encode(event, flags);
         let key = event_key(self.vnode, event.dot);
-        self.size.add(&key, &entry);
+        let has_successor = self.writes_runs && event.dot.counter < event.last;
+        let (entry, old_bytes) = match self.withdraw_run_before(event, flags, stage) {
+            Some((last, run)) => {
+                let old_bytes = key.len() + run.len();
+                (extend_run(run, &last, event), old_bytes)
+            }
+            None if has_successor => (begin_run(event, flags), 0),
+            None => (encode_event(event, flags), 0),
+        };
+        if has_successor && entry.len() < RUN_BYTES {
+            self.open_run = Some((event.clone(), flags));
+        }
+        self.size.add(key.len() + entry.len() - old_bytes);
         stage.put(Table::Dotlog, key, entry);
+    }
+
+    /// Takes the run that `event` continues out of the stage, and returns it with its last event. A
+    /// run of an earlier stage stays as it is.
+    fn withdraw_run_before(
+        &mut self,
+        event: &Event,
+        flags: EntryFlags,
+        stage: &mut Stage<'_>,
+    ) -> Option<(Event, Vec<u8>)> {
+        let (last, its_flags) = self.open_run.take()?;
+        if event.dot != Dot::new(last.dot.actor, last.dot.counter + 1) || flags != its_flags {
+            return None;
+        }
+        let run = stage.withdraw(Table::Dotlog, &event_key(self.vnode, last.dot))?;
+        Some((last, run))
+    }
+
+    /// Splits the runs that have events both inside and outside of `first..=last`.
+    fn split_runs_around(
+        &mut self,
+        (actor, first, last): (Actor, u64, u64),
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        mutant!(RunTrimmedWhole => return Ok(()));
+        self.open_run = None;
+        let edges = [first - 1, last].map(|counter| Dot::new(actor, counter));
+        for edge in edges {
+            if edge.counter == 0 || self.unlogged.contains(edge) {
+                continue;
+            }
+            let run = LoggedEvent::of_entry_with(self.vnode, edge, stage)?;
+            if run.last().is_some_and(|logged| logged.event.dot != edge) {
+                for LoggedEvent { event, flags, .. } in run {
+                    let key = event_key(self.vnode, event.dot);
+                    stage.put(Table::Dotlog, key, encode_event(&event, flags));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the entry of an event. The caller writes the checkpoint in the same batch.
@@ -209,14 +291,20 @@ impl EventLog {
         self.size.remove(1);
     }
 
-    /// Deletes the entries of `dots` and stages the checkpoint. Runs of at least `shortest`
-    /// consecutive dots use a range delete.
-    pub(super) fn remove_all(&mut self, dots: &DotSet, shortest: u64, stage: &mut Stage<'_>) {
+    /// Deletes the entries of `dots` and stages the checkpoint. At least `shortest` consecutive
+    /// dots take one range delete.
+    pub(super) fn remove_all(
+        &mut self,
+        dots: &DotSet,
+        shortest: u64,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
         debug_assert!(
             dots.intersection(self.unlogged.dots()).is_empty(),
             "an event leaves the log only once"
         );
         for (actor, first, last) in dots.ranges() {
+            self.split_runs_around((actor, first, last), stage)?;
             if last - first + 1 >= shortest {
                 self.remove_range(actor, first, last, stage);
             } else {
@@ -224,25 +312,26 @@ impl EventLog {
             }
         }
         self.checkpoint(stage);
+        Ok(())
     }
 
     fn remove_range(&mut self, actor: Actor, first: u64, last: u64, stage: &mut Stage<'_>) {
-        let (from, to) = self.keys(actor, first, last);
-        stage.delete_range(Table::Dotlog, from..to);
+        let [from, to] = [first, last].map(|it| event_key(self.vnode, Dot::new(actor, it)));
+        stage.delete_range(Table::Dotlog, from..successor(&to));
         let mut removed = DotSet::default();
         removed.insert_range(actor, first, last);
         self.unlogged.join(&removed);
         self.size.remove(removed.len());
     }
 
-    /// Range-deletes the entries of `dots` that need no inspection and form runs of at least
+    /// Range-deletes the entries of `dots` that need no inspection and form ranges of at least
     /// `shortest`. Returns the number of ranges deleted.
     pub(super) fn remove_ranges(
         &mut self,
         dots: &DotSet,
         shortest: u64,
         stage: &mut Stage<'_>,
-    ) -> usize {
+    ) -> Result<usize, SourceError> {
         debug_assert!(
             dots.intersection(self.unlogged.dots()).is_empty(),
             "an event leaves the log only once"
@@ -250,6 +339,7 @@ impl EventLog {
         let mut ranges = 0;
         for (actor, first, last) in dots.difference(&self.to_read).ranges() {
             if last - first + 1 >= shortest {
+                self.split_runs_around((actor, first, last), stage)?;
                 self.remove_range(actor, first, last, stage);
                 ranges += 1;
             }
@@ -257,7 +347,7 @@ impl EventLog {
         if ranges > 0 {
             self.checkpoint(stage);
         }
-        ranges
+        Ok(ranges)
     }
 
     /// Frees the index of histories once all of its entries are trimmed.
@@ -280,15 +370,12 @@ impl EventLog {
         is_due
     }
 
-    /// Reads the event of a dot; `None` if the dot has no entry.
-    pub(crate) fn event(&self, dot: Dot, stage: &Stage<'_>) -> Result<Option<Event>, SourceError> {
-        if self.unlogged.contains(dot) {
-            return Ok(None);
+    pub(super) fn reader<'a>(&'a self, stage: &'a Stage<'a>) -> EventReader<'a> {
+        EventReader {
+            log: self,
+            stage,
+            decoded: BTreeMap::new(),
         }
-        let key = event_key(self.vnode, dot);
-        let stored = stage.get(Table::Dotlog, &key)?;
-        let entry = stored.map(|stored| LogEntry::decode(&key, &stored));
-        Ok(entry.transpose()?.map(|entry| entry.event))
     }
 
     /// Reads the entries of `dots`. `limit` is soft: after reaching the limit, each remaining range
@@ -298,17 +385,12 @@ impl EventLog {
         dots: &DotSet,
         limit: usize,
         stage: &Stage<'_>,
-    ) -> Result<Vec<LogEntry>, SourceError> {
+    ) -> Result<Vec<LoggedEvent>, SourceError> {
         let mut entries = Vec::new();
-        for (actor, first, last) in dots.ranges() {
-            let (from, to) = self.keys(actor, first, last);
-            stage.try_scan(Table::Dotlog, &from, &to, &mut |key, stored| {
-                entries.push(LogEntry::decode(key, stored)?);
-                Ok(if entries.len() >= limit {
-                    ControlFlow::Break(())
-                } else {
-                    ControlFlow::Continue(())
-                })
+        for range in dots.ranges() {
+            LoggedEvent::scan(self.vnode, dots_in(range), stage, |logged| {
+                entries.push(logged);
+                until(entries.len() >= limit)
             })?;
         }
         Ok(entries)
@@ -325,15 +407,14 @@ impl EventLog {
         let unread = dots
             .difference(&index.read)
             .difference(self.unlogged.dots());
-        for (actor, first, last) in unread.ranges() {
-            let (from, to) = self.keys(actor, first, last);
-            stage.try_scan(Table::Dotlog, &from, &to, &mut |key, stored| {
-                let Event { row, dot, .. } = LogEntry::decode(key, stored)?.event;
+        for range in unread.ranges() {
+            LoggedEvent::scan(self.vnode, dots_in(range), stage, |logged| {
+                let Event { row, dot, .. } = logged.event;
                 index.read.insert(dot);
                 if needs_history(&row) {
                     index.by_row.entry(row).or_default().insert(dot);
                 }
-                Ok(ControlFlow::Continue(()))
+                ControlFlow::Continue(())
             })?;
         }
         Ok(())
@@ -363,15 +444,15 @@ impl EventLog {
             unlogged: seen.difference(&logged),
             ..LogSearch::default()
         };
-        for (actor, first, last) in logged.ranges() {
-            let left = limit.saturating_sub(found.events.len());
-            let (from, to) = self.keys(actor, first, last);
-            let entries = stage.range(Table::Dotlog, &from, &to, left)?;
-            for (key, stored) in &entries {
-                found.events.push(LogEntry::decode(key, stored)?.event);
+        for range @ (actor, _, last) in logged.ranges() {
+            if found.events.len() < limit {
+                LoggedEvent::scan(self.vnode, dots_in(range), stage, |logged| {
+                    found.events.push(logged.event);
+                    until(found.events.len() >= limit)
+                })?;
             }
             let reached = found.events.last().map(|event| event.dot);
-            if entries.len() == left && reached != Some(Dot::new(actor, last)) {
+            if found.events.len() >= limit && reached != Some(Dot::new(actor, last)) {
                 found.is_cut = true;
                 found.unlogged = found.unlogged.up_to(reached);
                 break;
@@ -379,16 +460,23 @@ impl EventLog {
         }
         Ok(found)
     }
+}
 
-    fn keys(&self, actor: Actor, first: u64, last: u64) -> Bounds {
-        let last = event_key(self.vnode, Dot::new(actor, last));
-        (
-            event_key(self.vnode, Dot::new(actor, first)),
-            successor(&last),
-        )
+fn dots_in((actor, first, last): (Actor, u64, u64)) -> RangeInclusive<Dot> {
+    Dot::new(actor, first)..=Dot::new(actor, last)
+}
+
+fn until(is_done: bool) -> ControlFlow<()> {
+    match is_done {
+        true => ControlFlow::Break(()),
+        false => ControlFlow::Continue(()),
     }
 }
 
+/// The size at which a run ends. The lookup of one event decodes its whole run.
+const RUN_BYTES: usize = 2 << 10;
+/// Bounds the memory of an [`EventReader`].
+const MOST_DECODED: usize = 1 << 15;
 /// About how many bytes the record of an operation takes.
 const RECORD_BYTES: u64 = 96;
 /// This many trimmable entries are trimmed without further delay.

@@ -35,7 +35,7 @@ pub struct Limits {
     pub events_per_pull: usize,
     /// Events trimmed from the event log in one batch. Default 4,096.
     pub events_per_trim: usize,
-    /// The shortest run of events that is trimmed with a range delete. Each range delete slows
+    /// The fewest events that are trimmed with a range delete. Each range delete slows
     /// reads of the log until compaction. Default 16.
     pub events_per_range: u64,
     /// How long after its first try an operation may be retried. A later retry is refused. Default

@@ -3,10 +3,8 @@
 use std::ops::ControlFlow;
 
 use crate::base::archives::Archives;
-use crate::base::keys::{
-    catch_up_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix,
-};
-use crate::base::log_entry::{EntryFlags, LogEntry};
+use crate::base::keys::catch_up_key;
+use crate::base::log_entry::LoggedEvent;
 use crate::base::proposals::Voting;
 use crate::base::storage::{Source, SourceError, Table};
 use crate::mutants::mutant;
@@ -184,7 +182,7 @@ impl Logged {
             .difference(&summary.reserved)
             .difference(unlogged.dots());
         let size = LogSize {
-            entries: summary.logged.len(),
+            events: summary.logged.len(),
             bytes: summary.bytes,
         };
         let mut logged = Self {
@@ -195,37 +193,29 @@ impl Logged {
         };
         logged.clock.join(&known);
         // Scan only the gaps between the summarised ranges.
-        let mut from = vnode_prefix(id).to_vec();
+        let [mut from, end] = [0, u64::MAX].map(|it| {
+            let (node, nonce) = (it, it);
+            Dot::new(Actor { node, nonce }, it)
+        });
         for (actor, first, last) in known.ranges() {
-            logged.scan(node, &from, &event_key(id, Dot::new(actor, first)), source)?;
-            from = successor(&event_key(id, Dot::new(actor, last)));
+            let gap = from..=Dot::new(actor, first - 1);
+            LoggedEvent::scan(id, gap, source, |it| logged.add(node, &it))?;
+            from = Dot::new(actor, last + 1);
         }
-        logged.scan(node, &from, &vnode_end(id), source)?;
+        LoggedEvent::scan(id, from..=end, source, |it| logged.add(node, &it))?;
         Ok(logged)
     }
 
-    fn scan(
-        &mut self,
-        node: NodeId,
-        from: &[u8],
-        to: &[u8],
-        source: &dyn Source,
-    ) -> Result<(), SourceError> {
-        source.try_scan(Table::Dotlog, from, to, &mut |key, stored| {
-            let dot = dot_of_event_key(key).map_err(|error| SourceError::corrupt(key, error))?;
-            self.clock.insert(dot);
-            self.size.add(key, stored);
-            if EntryFlags::of(stored).is_record_deferred {
-                let event = LogEntry::decode(key, stored)?.event;
-                if let Some(operation) = event.operation {
-                    self.deferred.insert(operation.id, &event);
-                }
-            }
-            if dot.actor.node == node.0 {
-                let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
-                self.counters.observe(&event);
-            }
-            Ok(ControlFlow::Continue(()))
-        })
+    fn add(&mut self, node: NodeId, logged: &LoggedEvent) -> ControlFlow<()> {
+        let event = &logged.event;
+        self.clock.insert(event.dot);
+        self.size.add(logged.bytes);
+        if let Some(operation) = event.operation.filter(|_| logged.flags.is_record_deferred) {
+            self.deferred.insert(operation.id, event);
+        }
+        if event.dot.actor.node == node.0 {
+            self.counters.observe(event);
+        }
+        ControlFlow::Continue(())
     }
 }

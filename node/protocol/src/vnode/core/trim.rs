@@ -2,7 +2,7 @@
 
 use crate::base::event::{Effect, Event};
 use crate::base::keys::KeyPrefix;
-use crate::base::log_entry::LogEntry;
+use crate::base::log_entry::LoggedEvent;
 use crate::base::messages::Change;
 use crate::base::messages::Intent;
 use crate::base::storage::{SourceError, Stage};
@@ -56,7 +56,12 @@ impl State {
 }
 
 impl Vnode {
-    /// How many entries the event log has.
+    /// Sets whether the events of one write may share an entry of the event log.
+    pub fn allow_runs(&mut self, are_allowed: bool) {
+        self.state.log.writes_runs = are_allowed;
+    }
+
+    /// How many events the event log has.
     pub fn logged_events(&self) -> u64 {
         self.state
             .clock
@@ -139,7 +144,7 @@ impl Trimmer<'_> {
             done.entries += 1;
         }
         if done.entries > 0 {
-            self.remove_entries(&trimmed, limits, stage);
+            self.remove_entries(&trimmed, limits, stage)?;
             debug_assert!(
                 self.state.clock.covers(self.state.log.unlogged()),
                 "the checkpoint is a subset of the clock"
@@ -186,7 +191,7 @@ impl Trimmer<'_> {
             }
         }
         if !released.is_empty() {
-            self.remove_entries(&released, limits, stage);
+            self.remove_entries(&released, limits, stage)?;
         }
         Ok(!released.is_empty())
     }
@@ -200,7 +205,7 @@ impl Trimmer<'_> {
     ) -> Result<usize, SourceError> {
         let removable = self.removable(self.trimmable(), limits, stage)?;
         let shortest = limits.events_per_range;
-        Ok(self.state.log.remove_ranges(&removable, shortest, stage))
+        self.state.log.remove_ranges(&removable, shortest, stage)
     }
 
     /// Decides whether housekeeping trims the log in this round.
@@ -240,13 +245,18 @@ impl Trimmer<'_> {
     }
 
     /// Deletes the entries of events that were inspected, and stages the checkpoint.
-    fn remove_entries(&mut self, dots: &DotSet, limits: &Limits, stage: &mut Stage<'_>) {
+    fn remove_entries(
+        &mut self,
+        dots: &DotSet,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
         debug_assert!(
             self.state.owners.durable().dots().covers(dots),
             "an event is trimmed only after a disk sync"
         );
         let shortest = limits.events_per_range;
-        self.state.log.remove_all(dots, shortest, stage);
+        self.state.log.remove_all(dots, shortest, stage)
     }
 }
 
@@ -255,7 +265,7 @@ impl Trimmer<'_> {
 pub(super) fn settle(
     state: &State,
     full_sync: &mut FullSync,
-    entry: &LogEntry,
+    entry: &LoggedEvent,
     stage: &mut Stage<'_>,
 ) -> Result<bool, SourceError> {
     if !entry.flags.is_unsettled {

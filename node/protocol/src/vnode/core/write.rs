@@ -336,9 +336,9 @@ impl Writer<'_> {
             dots.iter().all(|&dot| self.state.clock.contains(dot)),
             "a retry is confirmed only by events that are here"
         );
-        let mut is_logged = false;
+        let (mut log, mut is_logged) = (self.state.log.reader(stage), false);
         for &dot in dots {
-            is_logged |= self.state.log.event(dot, stage)?.is_some();
+            is_logged = is_logged || log.event(dot)?.is_some();
         }
         let mut all = DotSet::default();
         dots.iter().for_each(|&dot| all.insert(dot));

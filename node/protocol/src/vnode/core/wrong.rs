@@ -1,7 +1,7 @@
 //! The faulty code behind some of the deliberate bugs ([`crate::mutants`]).
 
 use crate::base::keys::RowKey;
-use crate::base::log_entry::LogEntry;
+use crate::base::log_entry::LoggedEvent;
 use crate::base::messages::{Bundle, Change};
 use crate::base::storage::{SourceError, Stage};
 use crate::vnode::core::limits::Limits;
@@ -75,7 +75,7 @@ impl Trimmer<'_> {
     ) -> Result<Vec<Change>, SourceError> {
         let logged = self.state.clock.missing_from(self.state.log.unlogged());
         let mut removals = Vec::new();
-        for LogEntry { event, .. } in
+        for LoggedEvent { event, .. } in
             self.state
                 .log
                 .entries(&logged, limits.events_per_trim, stage)?

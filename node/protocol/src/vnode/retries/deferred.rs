@@ -9,12 +9,11 @@
 //! log, and that recovery reads their entries.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, ControlFlow};
 
 use crate::base::event::Event;
-use crate::base::keys::event_key;
-use crate::base::log_entry::LogEntry;
-use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::base::log_entry::LoggedEvent;
+use crate::base::storage::{SourceError, Stage};
 use crate::vnode::retries::Record;
 use crdt::dots::DotSet;
 use crdt::{Actor, Dot, OpId};
@@ -106,10 +105,6 @@ impl Span {
             .map_or(usize::MAX, |more| more.saturating_add(1))
     }
 
-    fn dots(self) -> impl Iterator<Item = Dot> {
-        (self.first..=self.last).map(move |counter| Dot::new(self.actor, counter))
-    }
-
     /// Rebuilds the record from the event log. Returns `None` if no entry is left.
     ///
     /// Entries may be missing, because recovery also finds the partly trimmed events of finished
@@ -120,13 +115,12 @@ impl Span {
         stage: &Stage<'_>,
     ) -> Result<Option<Record>, SourceError> {
         let mut record: Option<Record> = None;
-        for key in self.dots().map(|dot| event_key(vnode, dot)) {
-            if let Some(stored) = stage.get(Table::Dotlog, &key)? {
-                let event = LogEntry::decode(&key, &stored)?.event;
-                record = record.or_else(|| Record::new(&event));
-                record.iter_mut().for_each(|record| record.enter(&event));
-            }
-        }
+        let dots = Dot::new(self.actor, self.first)..=Dot::new(self.actor, self.last);
+        LoggedEvent::scan(vnode, dots, stage, |LoggedEvent { event, .. }| {
+            record = record.take().or_else(|| Record::new(&event));
+            record.iter_mut().for_each(|record| record.enter(&event));
+            ControlFlow::Continue(())
+        })?;
         Ok(record)
     }
 }
@@ -191,7 +185,8 @@ mod tests {
                     first: dot.counter,
                     last: dot.counter + more,
                 };
-                let found = span.dots().filter(|&dot| dots.contains(dot)).count();
+                let is_found = |&counter: &u64| dots.contains(Dot::new(span.actor, counter));
+                let found = (span.first..=span.last).filter(is_found).count();
                 assert_eq!(ranges.overlap(span).is_some(), found > 0);
                 assert_eq!(ranges.cover(span), found == span.len());
             }

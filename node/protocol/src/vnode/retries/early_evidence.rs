@@ -15,9 +15,9 @@
 //! do not overlap need no lookup for this.
 
 use crate::base::event::Event;
-use crate::base::keys::{RowKey, event_key};
-use crate::base::log_entry::LogEntry;
-use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::base::keys::RowKey;
+use crate::base::log_entry::LoggedEvent;
+use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
 use crate::vnode::retries::aliases::covered_by;
 use crate::vnode::retries::{Records, RowChange, has_aliases};
@@ -153,11 +153,10 @@ impl Records {
         let mut replaced = DotSet::default();
         mutant!(EarlyEvidenceIsMutual => return Ok(Some(replaced)));
         while let Some(dot) = versions.pop() {
-            let key = event_key(self.vnode, dot);
-            let Some(stored) = stage.get(Table::Dotlog, &key)? else {
+            let Some(logged) = LoggedEvent::find(self.vnode, dot, stage)? else {
                 return Ok(None);
             };
-            let covers = LogEntry::decode(&key, &stored)?.event.covers;
+            let covers = logged.event.covers;
             versions.extend(covers.difference(&replaced).iter());
             replaced.join(&covers);
             if replaced.len() > MOST_EVENTS {

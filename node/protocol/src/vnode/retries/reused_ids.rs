@@ -12,9 +12,8 @@
 
 use super::Record;
 use crate::base::event::{Effect, Event};
-use crate::base::keys::event_key;
-use crate::base::log_entry::LogEntry;
-use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::base::log_entry::LoggedEvent;
+use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
 use crdt::Dot;
 use crdt::dots::DotSet;
@@ -82,19 +81,9 @@ impl Record {
         };
         // Compare with the recorded event at the same place. That event is still logged, because
         // the other request's coordinator has only just learnt of it.
-        let key = event_key(
-            vnode,
-            Dot::new(
-                first.actor,
-                first.counter + (reusing.dot.counter - reusing.first),
-            ),
-        );
-        let logged = stage
-            .get(Table::Dotlog, &key)?
-            .map(|stored| LogEntry::decode(&key, &stored));
-        Ok(logged
-            .transpose()?
-            .is_some_and(|entry| entry.event.row == reusing.row && writes(&entry.event)))
+        let counter = first.counter + (reusing.dot.counter - reusing.first);
+        let logged = LoggedEvent::find(vnode, Dot::new(first.actor, counter), stage)?;
+        Ok(logged.is_some_and(|it| it.event.row == reusing.row && writes(&it.event)))
     }
 }
 

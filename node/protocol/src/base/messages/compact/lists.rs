@@ -23,13 +23,13 @@ use crdt::window::Window as Lifetime;
 use crdt::{Context, Dot, Row, Version};
 
 /// Encodes lists, one after the other.
-pub(super) struct ListWriter<'a> {
+pub(crate) struct ListWriter<'a> {
     encoder: Encoder,
     last_key: &'a [u8],
 }
 
 /// Decodes the lists of a [`ListWriter`].
-pub(super) struct ListReader<'a> {
+pub(crate) struct ListReader<'a> {
     decoder: Decoder<'a>,
     last_key: Vec<u8>,
     /// A few bytes can stand for a long key, so the sum of all keys needs a limit of its own.
@@ -42,6 +42,14 @@ impl<'a> ListWriter<'a> {
         Self {
             encoder: Encoder::with_capacity(512 + 32 * items),
             last_key: &[],
+        }
+    }
+
+    /// Creates a writer that appends to `bytes`, whose last item has `last_key`.
+    pub(crate) fn after(bytes: Vec<u8>, last_key: Option<&'a RowKey>) -> Self {
+        Self {
+            encoder: Encoder::from(bytes),
+            last_key: last_key.map_or(&[], RowKey::as_bytes),
         }
     }
 
@@ -58,7 +66,7 @@ impl<'a> ListWriter<'a> {
         self.last_key = key;
     }
 
-    pub(super) fn event(&mut self, event: &'a Event, last: Option<&Event>) {
+    pub(crate) fn event(&mut self, event: &'a Event, last: Option<&Event>) {
         let follows = last.is_some_and(|last| {
             next_dot(last) == Some(event.dot)
                 && (last.first, last.last) == (event.first, event.last)
@@ -102,13 +110,13 @@ impl<'a> ListWriter<'a> {
         }
     }
 
-    pub(super) fn finish(self) -> Vec<u8> {
+    pub(crate) fn finish(self) -> Vec<u8> {
         self.encoder.finish()
     }
 }
 
 impl<'a> ListReader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self {
             decoder: Decoder::new(bytes),
             last_key: Vec::new(),
@@ -146,7 +154,7 @@ impl<'a> ListReader<'a> {
         RowKey::decode(&self.last_key)
     }
 
-    pub(super) fn event(&mut self, last: Option<&Event>) -> Result<Event, DecodeError> {
+    pub(crate) fn event(&mut self, last: Option<&Event>) -> Result<Event, DecodeError> {
         let field = "event in a compact list";
         let tag = self.decoder.u8(field)?;
         if tag == WHOLE {
@@ -197,7 +205,7 @@ impl<'a> ListReader<'a> {
         Ok(old.lifetime.into_iter().fold(row, Row::in_window))
     }
 
-    pub(super) fn finish(self) -> Result<(), DecodeError> {
+    pub(crate) fn finish(self) -> Result<(), DecodeError> {
         self.decoder.finish()
     }
 }

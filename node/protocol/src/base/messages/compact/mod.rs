@@ -20,7 +20,7 @@ use serde_bytes::{ByteBuf, Bytes};
 
 use super::{Bundle, Change, KeyedRow, Replicate};
 use crdt::codec::DecodeError;
-use lists::{ListReader, ListWriter};
+pub(crate) use lists::{ListReader, ListWriter};
 use ring::VnodeId;
 use wire::{Durability, Finished};
 

@@ -46,7 +46,7 @@ use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::vnode::core::Limits;
 use crate::vnode::core::donor::Donor;
-use crate::vnode::core::event_log::needs_history;
+use crate::vnode::core::event_log::{EventReader, needs_history};
 use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, bounded};
 use crdt::{Clock, Dot, OpId, Row};
@@ -63,6 +63,7 @@ pub(super) struct Lacked {
 pub(super) struct BundleBuilder<'a> {
     donor: &'a Donor<'a>,
     stage: &'a Stage<'a>,
+    log: EventReader<'a>,
     /// The clock of the receiver.
     have: &'a Clock,
     /// Events that were asked for, by the rows that are still to be added.
@@ -118,6 +119,7 @@ impl<'a> BundleBuilder<'a> {
         Self {
             donor,
             stage,
+            log: donor.log.reader(stage),
             unsearched: Clock::of(unsearched),
             have,
             wanted: BTreeMap::new(),
@@ -236,7 +238,7 @@ impl<'a> BundleBuilder<'a> {
         let mut events = Vec::new();
         let lacked = row.versions().iter();
         for (&dot, version) in lacked.filter(|(dot, _)| !self.have.contains(**dot)) {
-            match self.donor.log.event(dot, self.stage)? {
+            match self.log.event(dot)? {
                 Some(event) => events.push(event),
 
                 None => self.add_record(version.op)?,
@@ -267,7 +269,7 @@ impl<'a> BundleBuilder<'a> {
         }
         let mut events = Vec::new();
         for dot in dots.into_iter().take(self.history_left) {
-            events.extend(log.event(dot, self.stage)?);
+            events.extend(self.log.event(dot)?);
         }
         self.history_left -= events.len();
         Ok(events)
@@ -285,7 +287,7 @@ impl<'a> BundleBuilder<'a> {
         while let Some(event) = events.get(next).filter(|_| events.len() < most) {
             let lacked = event.covers.intersection(&self.beyond).difference(&known);
             for dot in lacked.iter().take(MAX_OVERWRITTEN) {
-                events.extend(self.donor.log.event(dot, self.stage)?);
+                events.extend(self.log.event(dot)?);
             }
             known.join(&lacked);
             next += 1;
@@ -364,7 +366,7 @@ impl<'a> BundleBuilder<'a> {
             }
             if let Some(row) = self.rows_of.get(&dot) {
                 rows.push(row.clone());
-            } else if let Some(other) = self.donor.log.event(dot, self.stage)? {
+            } else if let Some(other) = self.log.event(dot)? {
                 rows.push(other.row.clone());
                 let wanted = self.wanted.entry(other.row.clone());
                 wanted.or_default().push(other);

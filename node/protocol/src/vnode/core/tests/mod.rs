@@ -23,6 +23,7 @@ mod pulls;
 mod repeated_updates;
 mod retries;
 mod retry_siblings;
+mod runs;
 mod selections;
 mod sizes;
 mod summaries;
