@@ -22,9 +22,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // If another writer comes first, the closure runs again.
     customers.edit("ada", |ada| ada.name = "Ada".into()).await?;
     // Additions need no read, and merge even across a network partition: every visit counts.
-    customers.at("ada").counter("visits").add(1).w(3).await?;
-    // Each request chooses its consistency. After a write to three replicas, one is enough.
-    let ada = customers.get_or_default("ada").r(1).await?;
+    customers.at("ada").counter("visits").add(1).await?;
+    // Each request can choose its quorum. By default, a read sees every acknowledged write.
+    let ada = customers.get_or_default("ada").await?;
     println!("{} visits", ada.visits);
     // An index finds documents by a field, as consistently as a read.
     let found = customers.find("name").eq("Ada").collect().await?;

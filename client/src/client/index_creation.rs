@@ -75,11 +75,18 @@ impl IndexCreation<'_> {
         let Some(properties) = properties.filter(|bucket| bucket.kind == Kind::Map) else {
             return Ok(IndexSurvey::default());
         };
+        // A small cluster has fewer owners than n.
+        let map = self.client.topology();
+        let owners = map
+            .owners_of(self.bucket, b"")
+            .len()
+            .min(properties.n.into());
+        let majority = u8::try_from(owners / 2 + 1).unwrap_or(properties.n);
         let surveyor = Surveyor {
             bucket: self.client.in_any_region().bucket(self.bucket),
             index: &self.index,
-            partitions: self.client.topology().partitions(),
-            r: properties.thorough_r(),
+            partitions: map.partitions(),
+            r: properties.r.max(majority),
             timeout: (self.timeout).unwrap_or_else(|| self.client.core.profile().default_timeout()),
         };
         let survey = surveyor.run().await?;

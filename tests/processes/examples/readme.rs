@@ -7,8 +7,8 @@ use std::process::Output;
 use anyhow::{Context, ensure};
 
 use super::demo::Demo;
-use super::page::{Page, root, shell, succeeded};
-use starling_tests::cluster::until;
+use super::page::{Page, root, run, shell, succeeded};
+use starling_tests::cluster::{Cluster, Options, example, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_commands_in_the_readme_work_as_printed() -> anyhow::Result<()> {
@@ -34,6 +34,25 @@ async fn the_commands_in_the_readme_work_as_printed() -> anyhow::Result<()> {
     ensure!(out.contains("all 3 replicas are equal"), "{out}");
     demo.signal("TERM").await?;
     ensure!(demo.ended().await?.0.success());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_programs_work_with_fewer_nodes_than_replicas() -> anyhow::Result<()> {
+    for nodes in [1, 2] {
+        let cluster = Cluster::start(Options {
+            nodes,
+            ..Options::default()
+        })
+        .await?;
+        for (name, shown) in [("readme", "1 visits\n"), ("tutorial", "Eve: 5 visits\n")] {
+            let program = example(name)?;
+            let line = format!("STARLING_URL='{}' {}", cluster.url(), program.display());
+            let out = run(&line, cluster.directory()).await?;
+            ensure!(out.contains(shown), "{name} on {nodes} nodes: {out}");
+        }
+        cluster.finish()?;
+    }
     Ok(())
 }
 
