@@ -58,8 +58,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     assert_eq!(ada.map(|hit| hit.read.age), Some(36));
 
-    let changed = guests.store_defaults("age").await?;
-    assert_eq!(changed, 0);
+    let adults = guests.find("age").range(18..);
+    let at_example = adults.filter("emails").prefix("ada@").page_size(20);
+    assert_eq!(at_example.count(100).await?, 1);
     chat(&client).await?;
     Ok(help_desk(&client).await?)
 }

@@ -246,8 +246,8 @@ pub use answers::{
 };
 pub use bucket::documents::partition::live::{LivePage, Newest, PageChange};
 pub use bucket::documents::{
-    Addition, At, Document, DocumentBatch, DocumentEdit, DocumentWrite, Documents, Find, Ignorable,
-    Listing, Replace, Save, Within, check_document_size,
+    Addition, At, Document, DocumentBatch, DocumentEdit, DocumentWrite, Documents, Filter, Find,
+    Ignorable, Listing, Replace, Save, Within, check_document_size,
 };
 #[doc(hidden)]
 pub use bucket::documents::{FindSource, ListingSource};

@@ -25,7 +25,7 @@ pub use read::{Conflict, Read};
 pub use written::{Batched, Written};
 
 /// A node's answer to a read of any kind.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct ReadAnswer {
     pub(crate) target: KeyTarget,
     pub(crate) node: NodeId,

@@ -14,11 +14,12 @@ use data_encoding::HEXLOWER;
 use serde_bytes::ByteBuf;
 
 use super::strong;
+use crate::answers::ReadAnswer;
 use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, cursor};
-use crate::operations::{Demand, Pager, Paging, Source, paging_in};
+use crate::operations::{Demand, Pager, Paging, Query, Source, paging_in};
 use ring::NodeId;
 use wire::{
     Bucket, EntriesRequest, EntriesResponse, EntryForm, Held, Key, KeysRequest, Kind, ListedKey,
@@ -210,7 +211,10 @@ impl Source for KeySource {
             // One more key tells whether this page is the last.
             Demand::Page(entries) => entries + 1,
         };
-        while self.buffer.len() < wanted && self.next_page.partition < self.end {
+        while self.buffer.len() < wanted
+            && self.next_page.partition < self.end
+            && self.paging.may_go_on()?
+        {
             self.fetch().await?;
         }
         Ok(())
@@ -276,6 +280,7 @@ impl KeySource {
         let client = &self.paging.target.client;
         let is_strong = (client.map().bucket(&request.bucket)).is_some_and(Bucket::is_strong);
         let page = match self.wanted.filter(|_| !is_strong) {
+            _ if !self.paging.filters.is_empty() => self.fetch_passing(request).await?,
             Some(wanted) => self.fetch_entries(request, wanted).await?,
             None => self.fetch_keys(request).await?,
         };
@@ -308,6 +313,50 @@ impl KeySource {
         found.map_or_else(|| page.iter().take_while(is_returned).count(), |at| at + 1)
     }
 
+    /// Returns the maps of a page that pass the filters. A map that cannot be read stays unread.
+    async fn fetch_passing(&mut self, keys: KeysRequest) -> Result<EntriesResponse, Error> {
+        let wanted = WantedContents {
+            kind: Kind::Map,
+            form: EntryForm::State,
+            limit: FILTERED_PAGE,
+        };
+        let EntriesResponse { entries, next } = self.fetch_entries(keys, wanted).await?;
+        let Paging {
+            target,
+            filters,
+            r,
+            timeout,
+            ..
+        } = &self.paging;
+        let mut passing = Vec::new();
+        for ListedKey { key, held } in entries {
+            let is_passing = if let Held::State(read) = &held {
+                filters.pass(&read.state)
+            } else {
+                let read = Query::of_document(&target.with_key(key.clone()), Ok);
+                match read
+                    .of_part(filters.part(target))
+                    .with_options(*r, *timeout)
+                    .await
+                {
+                    Ok(ReadAnswer { response, .. }) => {
+                        response.state.is_something() && filters.pass(&response.state)
+                    }
+                    Err(error) if error.is_about_content() => true,
+                    Err(error) => return Err(error),
+                }
+            };
+            passing.extend(is_passing.then_some(ListedKey { key, held }));
+        }
+        // The last page of a partition does not tell how many maps have failed.
+        let examined = next.as_ref().map_or(1, |_| FILTERED_PAGE as usize);
+        self.paging.filters.spend(examined);
+        Ok(EntriesResponse {
+            entries: passing,
+            next,
+        })
+    }
+
     async fn fetch_entries(
         &mut self,
         keys: KeysRequest,
@@ -318,6 +367,7 @@ impl KeySource {
             kind,
             form,
             limit,
+            filters: self.paging.filters.for_nodes(&self.paging.target),
         });
         let options = CallOptions::read(Route::Owners, self.paging.timeout);
         let reply = self.paging.target.call(options, request).await?;
@@ -392,6 +442,8 @@ impl KeySource {
 }
 
 const DEFAULT_PAGE: u32 = 1_000;
+/// How many maps a node tests for one page.
+const FILTERED_PAGE: u32 = 250;
 /// The hash domain of these cursors. Contexts, operations and scans have others.
 const CURSORS: u128 = 5;
 const RING_CHANGED: &str =

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -38,6 +39,8 @@ pub(super) struct Connections {
     nodes: Mutex<BTreeMap<NodeId, watch::Receiver<ConnectionState>>>,
     /// The nodes that have said goodbye, until their next connection.
     stopped: Mutex<BTreeSet<NodeId>>,
+    /// The newest format that a node has reported as turned on.
+    format: AtomicU8,
 }
 
 /// A connection to a node that belongs to some forming of the cluster.
@@ -69,7 +72,22 @@ impl Connections {
             runtime,
             nodes: Mutex::default(),
             stopped: Mutex::default(),
+            format: AtomicU8::new(0),
         })
+    }
+
+    pub(super) fn note_format(&self, format: u8) {
+        self.format.fetch_max(format, Ordering::Relaxed);
+    }
+
+    /// Returns whether the cluster is known to have turned on a format.
+    pub(super) fn has_format(&self, format: u8) -> bool {
+        if self.format.load(Ordering::Relaxed) < format {
+            let nodes = Vec::from_iter(lock(&self.nodes).keys().copied());
+            let open = nodes.into_iter().filter_map(|node| self.last(node));
+            open.for_each(|open| self.note_format(open.forming.format));
+        }
+        self.format.load(Ordering::Relaxed) >= format
     }
 
     /// Uses renewed certificates for new connections.

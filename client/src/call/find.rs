@@ -27,6 +27,11 @@ use wire::call::{AttemptTiming, StopReason};
 use wire::{FailureCode, FindResponse, FindRound, Outcome, Request, Response};
 
 impl ClientCore {
+    /// Returns whether all nodes take filters, and list the documents that lack an indexed field.
+    pub(crate) fn has_format_10(&self) -> bool {
+        self.connections.has_format(10)
+    }
+
     pub(super) async fn collect_candidates(
         self: &Arc<Self>,
         call: OutgoingCall,
@@ -75,6 +80,7 @@ impl ClientCore {
                 failures.remove(&node);
                 match reply {
                     Ok(Response::Candidates(reply)) => {
+                        self.connections.note_format(reply.page.format);
                         if let Some(united) = round.handle_reply(node, *reply) {
                             return Ok(reply_of(node, united, attempts));
                         }

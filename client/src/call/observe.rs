@@ -197,7 +197,7 @@ fn name(request: &Request) -> &'static str {
 
 fn name_of_read(read: &ReadRequest) -> &'static str {
     match read.part {
-        Part::Whole | Part::Element(_) | Part::Excerpt(_) => "read",
+        Part::Whole | Part::Passing(_) | Part::Element(_) | Part::Excerpt(_) => "read",
         Part::Page(_) | Part::Slice { .. } => "page",
         Part::Count(_) => "count",
         Part::Estimate => "estimate",

@@ -23,8 +23,9 @@ pub struct IndexSurvey {
     pub skipped: usize,
     /// The first of those documents.
     pub example: Option<(Key, Misfit)>,
-    /// A document that lacks the field.
-    pub lacking: Option<Key>,
+    /// A document that lacks the field. Finds need to know that before `upgrade finish`, and in
+    /// clients of 0.7.0.
+    pub(super) lacking: Option<Key>,
 }
 
 /// The settings of a survey.

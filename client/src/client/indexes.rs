@@ -37,8 +37,7 @@ impl Client {
     ///
     /// Before a new index, the client reads up to 10,000 documents, if it has the right `read`. The
     /// call fails with the code `misfit_values` if the index would [skip](NewIndex::skip_misfits)
-    /// values. If documents lack the field, typed finds that would miss them fail until
-    /// [`store_defaults`](crate::Documents::store_defaults) has run.
+    /// values.
     ///
     /// That sample needs a majority of each partition's owners, and can miss a rare value in a
     /// larger bucket. Emptying the bucket keeps its indexes. A backup holds only their definitions,

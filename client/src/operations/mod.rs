@@ -3,6 +3,7 @@
 mod batch;
 mod bulk;
 mod edits;
+mod filters;
 mod length;
 mod map_edits;
 mod multi_get;
@@ -35,6 +36,7 @@ pub use update::Update;
 pub use write::{Adding, Elements, Plain, Write};
 
 pub(crate) use edits::{EditTarget, insertion};
+pub(crate) use filters::Predicate;
 pub(crate) use length::estimated_length;
 pub(crate) use options::{quorum_and_ttl_options, read_options, sloppy_options, write_options};
 pub(crate) use pager::paging_in;

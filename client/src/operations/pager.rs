@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, stream};
 
+use super::filters::Filters;
 use super::multi_get::MultiGetItem;
 use crate::error::Error;
 use crate::key_target::KeyTarget;
@@ -93,6 +94,7 @@ pub struct Paging {
     pub(crate) left: usize,
     /// The cursor to continue from, until the source has moved there.
     pub(crate) resumed: Option<String>,
+    pub(crate) filters: Filters,
 }
 
 impl Paging {
@@ -104,7 +106,22 @@ impl Paging {
             page_size,
             left: usize::MAX,
             resumed: None,
+            filters: Filters::default(),
         }
+    }
+
+    pub(crate) fn timeout_or_default(&self) -> Duration {
+        (self.timeout).unwrap_or_else(|| self.target.client.profile().default_timeout())
+    }
+
+    /// See [`Filters::may_go_on`].
+    pub(crate) fn may_go_on(&self) -> Result<bool, Error> {
+        self.filters.may_go_on(&self.target)
+    }
+
+    fn begin(&mut self, is_page: bool) -> Result<(), Error> {
+        let (now, timeout) = (self.target.client.clock().now(), self.timeout_or_default());
+        self.filters.begin(is_page, now, timeout)
     }
 
     /// Returns how many entries the next page has at most.
@@ -149,10 +166,19 @@ impl<S: Source> Pager<S> {
         self
     }
 
-    /// Sets how long each request may take, all attempts together. A find has this time for all the
-    /// requests of its next hit, its next page or its count.
+    /// Sets how long each request may take, all attempts together. A find, or a pager with a
+    /// [filter](crate::Filter), has this time for all requests of its next entry, page or count.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.source.paging_mut().timeout = Some(timeout);
+        self
+    }
+
+    /// Adds filters on the stored values, for tools that do not know the type of the documents.
+    #[doc(hidden)]
+    pub fn passing(mut self, filters: impl IntoIterator<Item = wire::Filter>) -> Self {
+        for filter in filters {
+            self.source.paging_mut().filters.add(Ok(filter.into()));
+        }
         self
     }
 
@@ -176,6 +202,11 @@ impl<S: Source> Pager<S> {
     /// # Errors
     /// As for a read, and if the entry is unreadable. The next call [continues](Self).
     pub async fn try_next(&mut self) -> Result<Option<S::Item>, Error> {
+        self.source.paging_mut().begin(false)?;
+        self.next().await
+    }
+
+    async fn next(&mut self) -> Result<Option<S::Item>, Error> {
         if self.source.paging().left == 0 {
             return Ok(None);
         }
@@ -205,14 +236,15 @@ impl<S: Source> Pager<S> {
 
     /// Counts the remaining entries, and stops at `limit`. An unreadable entry counts too.
     ///
-    /// A scan of keys fetches no contents for this. A find reads only the indexed field, counts
-    /// each key once, and takes a limit of at most 100,000.
+    /// Without a filter, a scan of keys fetches no contents for this. A find counts each key once,
+    /// and takes a limit of at most 100,000.
     ///
     /// # Errors
     /// As for a read.
     pub async fn count(mut self, limit: u32) -> Result<u32, Error> {
         let paging = self.source.paging_mut();
         paging.left = paging.left.min(limit as usize);
+        paging.begin(false)?;
         self.source.count().await
     }
 
@@ -230,7 +262,7 @@ impl<S: Source> Pager<S> {
     pub(crate) async fn count_each(mut self) -> Result<u32, Error> {
         let mut count = 0;
         loop {
-            match self.try_next().await {
+            match self.next().await {
                 Ok(None) => return Ok(count),
                 Err(error) if error.key().is_none() => return Err(error),
                 Ok(Some(_)) | Err(_) => count += 1,
@@ -240,6 +272,7 @@ impl<S: Source> Pager<S> {
 
     /// Returns the entries of the next page.
     pub(crate) async fn take_page(&mut self) -> Result<Vec<Result<S::Item, Error>>, Error> {
+        self.source.paging_mut().begin(true)?;
         let size = self.source.paging().next_page_size();
         self.source.fill(Demand::Page(size)).await?;
         Ok((0..size).map_while(|_| self.pop()).collect())
@@ -254,7 +287,8 @@ impl<S: Source> Pager<S> {
 
 impl<T, S: Source<Item = Entry<T>>> Pager<S> {
     /// Returns the next page: each key with its content, or with the reason why that is unreadable.
-    /// Only the last page is shorter than the [page size](Self::page_size), and it may be empty.
+    /// Without a [filter](crate::Filter), only the last page is shorter than the
+    /// [page size](Self::page_size), and it may be empty.
     ///
     /// # Errors
     /// As for a read. The next call continues with the same page.

@@ -34,7 +34,7 @@ pub(super) async fn read_map(
             }),
         )
     };
-    let too_large = match send(Part::Whole).await {
+    let too_large = match send(whole.part.clone()).await {
         Err(error) if error.kind() == ErrorKind::TooLarge => error,
         reply => return response_of(reply?),
     };

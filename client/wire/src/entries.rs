@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::{Content, Key, KeysRequest, Kind, ReadResponse};
+use super::{Content, Filter, Key, KeysRequest, Kind, ReadResponse};
 
 /// Lists keys in one partition of the ring, with their contents. Not for strong buckets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +20,9 @@ pub struct EntriesRequest {
     /// The most keys of the page, 1 to [`MAX_PAGE`](crate::MAX_PAGE). A shorter or empty page does
     /// not imply the end.
     pub limit: u32,
+    /// A page of [states](EntryForm::State) leaves out the maps that fail one of these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub filters: Vec<Filter>,
 }
 
 /// How a page shows its keys.

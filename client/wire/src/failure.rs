@@ -74,7 +74,7 @@ impl FailureCode {
     pub const INDEX_BUILDING: Self = Self::of("index_building");
     /// The documents have values that a new index would skip.
     pub const MISFIT_VALUES: Self = Self::of("misfit_values");
-    /// A typed find would miss documents that lack its field. `store_defaults` completes them.
+    /// A find would miss documents that lack its field. The message names the remedy.
     pub const MISSING_DEFAULTS: Self = Self::of("missing_defaults");
 
     const fn of(name: &'static str) -> Self {

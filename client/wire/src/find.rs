@@ -4,6 +4,9 @@
 //! replicas stores that value. Each node indexes the versions that it stores. The client unites the
 //! *candidates* of r owners of each partition, and confirms each candidate with an ordinary read. A
 //! surplus index entry costs one read, and only a missing entry could make an answer wrong.
+//!
+//! Nodes also list the documents that may lack an indexed field. A find can ask for those as
+//! further candidates ([`Lacking`]).
 
 use std::ops::Range;
 
@@ -14,7 +17,6 @@ use crate::field_path::FieldPath;
 use crate::index_definition::IndexDefinition;
 use crate::index_order::{Condition, IndexOrder};
 use crate::requests::Key;
-use crate::responses::State;
 use ring::{LayoutId, mutant};
 
 /// The most indexes of one bucket.
@@ -24,7 +26,7 @@ pub const MAX_INDEXES: usize = 1_000;
 /// The most bytes of all names in the path of an index.
 pub const MAX_INDEX_PATH: usize = 255;
 /// The most candidates that a node returns for one request.
-pub const MAX_CANDIDATES: u32 = 256;
+pub const MAX_CANDIDATES: u32 = 1_024;
 /// The greatest limit of a count, which keeps the keys of its hits in memory.
 pub const MAX_COUNT: u32 = 100_000;
 
@@ -71,6 +73,18 @@ pub struct FindRequest {
     /// Further conditions, and the direction. `None` stands for their defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extension: Option<FindExtension>,
+    /// Asks for the documents that lack the field. Needs an extension, and format 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lacking: Option<Lacking>,
+}
+
+/// How a find treats the documents that may lack the indexed field.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lacking {
+    /// They are candidates as if they stored this value.
+    As(ByteBuf),
+    /// They are the only candidates, and their positions have no term.
+    Only,
 }
 
 /// The leading values, the direction and the partition key of a [`FindRequest`].
@@ -125,8 +139,8 @@ pub struct FindBasis {
     /// The index, unless it is plain.
     #[serde(default)]
     pub definition: Option<IndexDefinition>,
-    /// Documents lacked the field when the index was created, and their defaults are not stored
-    /// yet.
+    /// Documents lacked the field when the index was created. This matters only to a find that gets
+    /// no [such candidates](Lacking), as in clients of 0.7.0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_defaults: bool,
 }
@@ -148,8 +162,17 @@ pub struct CandidatePage {
     #[serde(default)]
     pub is_descending: bool,
     /// Whether the index has skipped a value in one of the partitions.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub has_skipped: bool,
+    /// The format that the cluster has turned on. 0 from nodes of 0.7.0.
+    #[serde(default)]
+    pub format: u8,
+    /// Whether the [`Lacking`] documents are incomplete, because an upgrade is still listing them.
+    #[serde(default)]
+    pub omits_lacking: bool,
+    /// The positions of the candidates whose keys are empty at a node, once for each such node.
+    #[serde(default)]
+    pub emptied: Vec<ByteBuf>,
 }
 
 /// A set of partitions, with one bit for each.
@@ -189,6 +212,9 @@ impl CandidatePage {
         self.partitions.extend(other.partitions.iter());
         self.is_building |= other.is_building;
         self.has_skipped |= other.has_skipped;
+        self.format = self.format.max(other.format);
+        self.omits_lacking |= other.omits_lacking;
+        self.emptied.extend(other.emptied);
         self.is_catching_up |= other.is_catching_up;
         self.is_descending |= other.is_descending;
         let is_descending = self.is_descending;
@@ -204,6 +230,15 @@ impl CandidatePage {
         if is_descending {
             self.candidates.reverse();
         }
+    }
+
+    /// Drops the candidates that `r` owners show as empty, which saves their reads.
+    pub(crate) fn drop_emptied(&mut self, r: u8) {
+        let mut reports = std::mem::take(&mut self.emptied);
+        reports.sort_unstable();
+        let by_key = reports.chunk_by(PartialEq::eq);
+        let empty = Vec::from_iter(by_key.filter_map(|owners| owners.get(..r.into())?.first()));
+        (self.candidates).retain(|it| empty.binary_search(&&it.position).is_err());
     }
 }
 
@@ -273,7 +308,10 @@ impl FindRequest {
     /// Returns the term of all candidates, if the find gives one value for every part of the index.
     #[must_use]
     pub fn sole_term(&self, index: &IndexDefinition) -> Option<Vec<u8>> {
-        index.sole_term(self.leading(), &self.condition)
+        match self.lacking {
+            Some(Lacking::Only) => Some(Vec::new()),
+            _ => index.sole_term(self.leading(), &self.condition),
+        }
     }
 
     /// Returns the wanted values of the first members of a compound index.
@@ -288,7 +326,10 @@ impl FindRequest {
     /// condition. The cursor only narrows the range, so an edited cursor shows nothing outside.
     #[must_use]
     pub fn positions(&self, index: &IndexDefinition) -> Option<Range<Vec<u8>>> {
-        let Range { start, end } = index.positions(self.leading(), &self.condition)?;
+        let Range { start, end } = match self.lacking {
+            Some(Lacking::Only) => Vec::new()..vec![u8::MAX],
+            _ => index.positions(self.leading(), &self.condition)?,
+        };
         Some(
             match self.cursor.as_ref().map(|cursor| cursor.from.to_vec()) {
                 Some(from) if self.is_descending() => start..end.min(from),
@@ -307,49 +348,36 @@ impl FindRequest {
             .unwrap_or_else(|| self.plain_index(basis.order))
     }
 
-    /// Like [`confirms`](Self::confirms), for a plain index.
+    /// Returns the end of a candidate's position: its key, as nodes store it.
     #[must_use]
-    pub fn is_hit(&self, order: IndexOrder, candidate: &Candidate, document: &State) -> bool {
-        self.confirms(&self.plain_index(order), candidate, document)
+    pub fn stored_key<'a>(&self, index: &IndexDefinition, candidate: &'a Candidate) -> &'a [u8] {
+        match self.lacking {
+            Some(Lacking::Only) => &candidate.position,
+            _ => index.skip_term(&candidate.position).unwrap_or_default(),
+        }
     }
 
-    /// Returns whether a candidate is a hit. `document` is the result of reading its key.
+    /// Returns the positions at which a document is a hit. `values` are those of its field.
     #[must_use]
-    pub fn confirms(
+    pub fn hits(
         &self,
         index: &IndexDefinition,
-        candidate: &Candidate,
-        document: &State,
-    ) -> bool {
-        mutant!(FindTrustsCandidates => return true);
-        let mut values = Vec::new();
-        collect_values(document, index.field.names(), &mut values);
-        values.retain(|value| index.matches(self.leading(), &self.condition, value));
-        mutant!(FindMatchesAnyTerm => return !values.is_empty());
-        mutant!(FindMatchesLeastElement => values.truncate(1));
-        // A stale entry for another value in the range would otherwise repeat the document.
-        values
-            .iter()
-            .filter_map(|value| index.term(value))
-            .any(|term| candidate.position.starts_with(&term))
+        stored_key: &[u8],
+        values: &[impl AsRef<[u8]>],
+    ) -> Vec<ByteBuf> {
+        if self.lacking == Some(Lacking::Only) {
+            return Vec::from_iter(values.is_empty().then(|| stored_key.to_vec().into()));
+        }
+        let values = values.iter().map(AsRef::as_ref);
+        let matching = values.filter(|it| index.matches(self.leading(), &self.condition, it));
+        let terms = matching.filter_map(|value| index.term(value));
+        let positions = terms.map(|term| [&term[..], stored_key].concat().into());
+        mutant!(FindMatchesLeastElement => return positions.take(1).collect());
+        positions.collect()
     }
 
     fn plain_index(&self, order: IndexOrder) -> IndexDefinition {
         let field = self.field.clone();
         IndexDefinition::from(&Index { field, order })
-    }
-}
-
-/// Collects the registers and elements at a path. A name can have one field of each kind.
-fn collect_values<'a>(state: &'a State, path: &[ByteBuf], values: &mut Vec<&'a ByteBuf>) {
-    match (state, path) {
-        (State::Register(value), []) => values.extend(value),
-        (State::Set(elements), []) => values.extend(elements),
-        (State::Map(fields), [name, rest @ ..]) => {
-            for field in fields.iter().filter(|field| field.name == *name) {
-                collect_values(&field.state, rest, values);
-            }
-        }
-        _ => {}
     }
 }

@@ -85,6 +85,7 @@ impl FindRound {
         {
             page.unite(reply.page);
         }
+        page.drop_emptied(basis.r);
         Some(FindResponse {
             basis,
             page,

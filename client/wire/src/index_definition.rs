@@ -144,6 +144,11 @@ impl IndexDefinition {
         Some([escaped(&joined), END_OF_TEXT.into()].concat())
     }
 
+    /// Returns the bytes behind the term with which a position begins.
+    pub(crate) fn skip_term<'a>(&self, position: &'a [u8]) -> Option<&'a [u8]> {
+        (self.plain_order().unwrap_or(IndexOrder::Text)).skip_term(position)
+    }
+
     /// Returns the positions of the candidates whose first members equal `leading`, and whose next
     /// part meets the condition. `None` if the index cannot answer that.
     pub(crate) fn positions(

@@ -36,7 +36,9 @@ mod excerpt;
 mod expiry;
 mod failure;
 mod field_path;
+mod filter;
 mod find;
+mod find_hits;
 mod find_round;
 mod fingerprint;
 mod finished;
@@ -94,11 +96,13 @@ pub use excerpt::{COUNT_FIELD, Pick, Requirement, hash_of_value};
 pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
 pub use failure::{Failure, FailureCode, FailureKind, Outcome};
 pub use field_path::{BadFieldPath, FieldPath};
+pub use filter::{Filter, MAX_FILTERS, check_filters};
 pub use find::{
     Candidate, CandidatePage, FindBasis, FindCursor, FindExtension, FindRequest, FindResponse,
-    Index, IndexBuild, MAX_BUCKET_INDEXES, MAX_CANDIDATES, MAX_COUNT, MAX_INDEX_PATH, MAX_INDEXES,
-    Partitions,
+    Index, IndexBuild, Lacking, MAX_BUCKET_INDEXES, MAX_CANDIDATES, MAX_COUNT, MAX_INDEX_PATH,
+    MAX_INDEXES, Partitions,
 };
+pub use find_hits::FindHits;
 pub use find_round::FindRound;
 pub use fingerprint::{FINGERPRINTED, HAS_FORMAT_7, NOTHING_SHOWN, fingerprint_in};
 pub use finished::{Finished, FinishedTracker, OperationEnding};

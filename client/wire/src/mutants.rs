@@ -18,8 +18,10 @@ pub enum Mutant {
     FindKeepsLongestPage,
     /// Replies by different layouts form one quorum.
     FindMixesLayouts,
-    /// A candidate is a hit if any value matches, even a value with another term.
+    /// A candidate is a hit if any value matches, even outside of the range of its round.
     FindMatchesAnyTerm,
+    /// A document is dropped if its value has changed since its round fetched the candidates.
+    FindDropsMovedValues,
     /// Only the least matching element of a set can confirm a candidate.
     FindMatchesLeastElement,
     /// A find skips the values that share their term with an excluded bound.

@@ -10,6 +10,7 @@ use super::contents::ContentsRequest;
 use super::entries::EntriesRequest;
 use super::excerpt::{Pick, Requirement};
 use super::expiry::KeyExpiry;
+use super::filter::Filter;
 use super::find::FindRequest;
 use super::kinds::{Edit, Kind};
 use super::read_many::ReadManyRequest;
@@ -291,6 +292,8 @@ pub enum Part {
         /// The context of the previous slice. Empty for the first.
         context: ByteBuf,
     },
+    /// A whole map, or an empty one without a context if the map fails one of these filters.
+    Passing(Vec<Filter>),
 }
 
 /// A range and page size for reading an ordered collection.
@@ -329,6 +332,9 @@ pub struct ScanRequest {
     /// Whether to leave out the states and contexts of the keys.
     #[serde(default)]
     pub only_keys: bool,
+    /// The page leaves out the maps that fail one of these. They still count towards its limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub filters: Vec<Filter>,
 }
 
 /// Lists the keys of a bucket in one partition of the ring, in no particular order. The node reads

@@ -297,12 +297,6 @@ impl Bucket {
     pub fn is_strong(&self) -> bool {
         self.r == 0
     }
-
-    /// Returns the r for a job that must not miss a document: the default, but at least a majority.
-    #[must_use]
-    pub fn thorough_r(&self) -> u8 {
-        self.r.max((self.n / 2).saturating_add(1))
-    }
 }
 
 /// The map of the cluster, by which clients route requests. Clients of the first release refuse a

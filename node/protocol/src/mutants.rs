@@ -325,6 +325,12 @@ pub enum Mutant {
     BuildIgnoresWrites,
     /// A vnode counts for finds before its index is built.
     UnbuiltIndexCounts,
+    /// A deleted key leaves the list of lacking documents before all owners know of the delete.
+    RemovalOfFieldForgotten,
+    /// A document whose indexed register expires is not listed as lacking.
+    ExpiringFieldCounts,
+    /// A document is not listed as lacking if an earlier lifetime has the indexed register.
+    FieldOutlastsAllLifetimes,
     /// A vnode counts for finds while it is catching up.
     FindCountsCatchingUp,
     /// The entries of dropped indexes and vnodes stay.

@@ -2,6 +2,8 @@
 
 mod commands;
 mod exactness;
+mod filters;
+mod lacking;
 mod odd_types;
 mod omissions;
 mod screens;

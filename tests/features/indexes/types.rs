@@ -150,8 +150,6 @@ async fn check_members(client: &Client) -> anyhow::Result<()> {
     ];
     let refused = [
         (inbox().eq(Status::Open).eq("billing"), "in their order"),
-        (tickets.find("note").eq(""), "`skip_serializing_if`"),
-        (tickets.find("note").range(.."a"), "`skip_serializing_if`"),
         (inbox().eq(true), "in their order"),
         (inbox().eq(Uuid::nil()), "in their order"),
         (inbox().eq(None::<String>), "in their order"),

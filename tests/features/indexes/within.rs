@@ -261,6 +261,7 @@ async fn reads(cluster: &Cluster) -> anyhow::Result<Vec<u64>> {
 /// A node returns every entry that it reads as a candidate.
 async fn entries_read(raw: &Raw, index: &str, condition: Condition) -> anyhow::Result<usize> {
     let request = FindRequest {
+        lacking: None,
         bucket: BUCKET.to_owned(),
         field: index.parse()?,
         condition,

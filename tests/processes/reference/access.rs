@@ -340,6 +340,7 @@ fn index_requests() -> anyhow::Result<[Request; 4]> {
             limit: 1,
             r: None,
             timeout_ms: TIMEOUT_MS,
+            lacking: None,
         })),
         Request::Indexes { name: name() },
         change(BucketChange::CreateIndex(index.clone())),
@@ -409,6 +410,7 @@ fn reads() -> [Request; 8] {
         timeout_ms,
         scope: starling::Scope::Local,
         only_keys: false,
+        filters: Vec::new(),
     };
     let keys = KeysRequest {
         bucket: bucket(),
@@ -423,6 +425,7 @@ fn reads() -> [Request; 8] {
         Request::Scan(scan.clone()),
         Request::Keys(keys.clone()),
         Request::Entries(starling::wire::EntriesRequest {
+            filters: Vec::new(),
             keys,
             kind,
             form: starling::wire::EntryForm::State,

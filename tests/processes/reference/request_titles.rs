@@ -81,7 +81,7 @@ fn title_of_bucket_change(change: &BucketChange) -> &'static str {
         BucketChange::CreateIndex(_)
         | BucketChange::DefineIndex(_)
         | BucketChange::DefineIndexLackingDefaults(_) => "`index create`",
-        BucketChange::ConfirmDefaults(_) => "`store_defaults`: its last step",
+        BucketChange::ConfirmDefaults(_) => "a client of 0.7.0 confirms stored defaults",
         BucketChange::DropIndex(_) => "`index drop`",
         BucketChange::RaiseTerm(_) => "`restore`: versions of strong keys",
         BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => "`bucket empty`",

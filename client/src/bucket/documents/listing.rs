@@ -24,7 +24,7 @@ pub struct ListingSource<T> {
     keys: KeySource,
     listed: VecDeque<Pending>,
     ready: VecDeque<Listed<T>>,
-    has_all_keys: bool,
+    has_begun: bool,
     cursor: Cursor,
 }
 
@@ -47,7 +47,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Listing<T> {
             keys: bucket.keys().page_size(DEFAULT_PAGE).source,
             listed: VecDeque::new(),
             ready: VecDeque::new(),
-            has_all_keys: false,
+            has_begun: false,
             cursor: Some(String::new()),
         };
         Self { source }
@@ -66,13 +66,16 @@ impl<T: Serialize + DeserializeOwned + 'static> Source for ListingSource<T> {
         if self.ready.len() >= demand.entries() {
             return Ok(());
         }
-        let size = self.keys.paging.next_page_size();
-        // One more key tells whether a page is the last.
+        // One more key tells whether a page is the last. With a filter, that key may be far away.
+        let (size, ahead) = match self.keys.paging.filters.is_empty() {
+            true => (self.keys.paging.next_page_size(), 1),
+            false => (demand.entries(), 0),
+        };
         let limit = u32::try_from(size + 1).map_or(MAX_PAGE, |limit| limit.min(MAX_PAGE));
         self.keys.want_contents(Kind::Map, EntryForm::State, limit);
         while self.ready.len() < size {
             let count = (size - self.ready.len()).min(READS_AT_ONCE);
-            self.list_keys(count + 1).await?;
+            self.list_keys(count + ahead).await?;
             if self.listed.is_empty() {
                 break;
             }
@@ -88,8 +91,10 @@ impl<T: Serialize + DeserializeOwned + 'static> Source for ListingSource<T> {
     }
 
     fn cursor(&self) -> Option<String> {
-        let has_ended = self.has_all_keys && self.listed.is_empty() && self.ready.is_empty();
-        self.cursor.clone().filter(|_| !has_ended)
+        match self.has_begun && self.listed.is_empty() && self.ready.is_empty() {
+            true => self.keys.cursor(),
+            false => self.cursor.clone(),
+        }
     }
 }
 
@@ -132,9 +137,9 @@ impl<T: Serialize + DeserializeOwned + 'static> ListingSource<T> {
 
     async fn list_keys(&mut self, count: usize) -> Result<(), Error> {
         while self.listed.len() < count {
+            self.has_begun = true;
             self.keys.fill(Demand::One).await?;
             let Some(ListedKey { key, held }) = self.keys.pop_entry() else {
-                self.has_all_keys = true;
                 break;
             };
             let answer = match held {

@@ -83,6 +83,11 @@ impl<T> Query<T> {
         }
     }
 
+    /// Reads this part instead.
+    pub(crate) fn of_part(self, part: Part) -> Self {
+        Self { part, ..self }
+    }
+
     /// Takes over the options that the program has set for an enclosing operation.
     pub(crate) fn with_options(mut self, r: Option<u8>, timeout: Option<Duration>) -> Self {
         self.r = r.or(self.r);
@@ -173,7 +178,7 @@ impl<T> Query<T> {
         self.target.key.check()?;
         wire::check_path(&self.target.path)?;
         match &self.part {
-            Part::Whole | Part::Estimate | Part::Slice { .. } => {}
+            Part::Whole | Part::Passing(_) | Part::Estimate | Part::Slice { .. } => {}
             Part::Excerpt(picks) => wire::check_picks(picks)?,
             Part::Element(element) => wire::check_element(element)?,
             Part::Page(page) | Part::Count(page) => page.check()?,

@@ -62,7 +62,7 @@ impl<T> Query<T> {
     }
 
     fn may_share(&self) -> bool {
-        matches!(self.part, Part::Whole | Part::Element(_) | Part::Excerpt(_))
+        matches!(self.part, Part::Whole | Part::Passing(_) | Part::Element(_) | Part::Excerpt(_))
             // Until a client has connected, it does not know which keys have the same owners.
             && !self.target.client.map().is_placeholder()
             && self.target.session.is_none()

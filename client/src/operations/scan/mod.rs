@@ -23,7 +23,7 @@ use super::pager::{Demand, Entry, Pager, Paging, Source, paging_in};
 use crate::answers::ReadAnswer;
 use crate::call::{CallOptions, Route};
 use crate::context::hash;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, cursor};
 use ring::NodeId;
 use wire::{Key, Kind, MAX_PAGE, Page, Request, Response};
@@ -158,12 +158,17 @@ impl<T> Source for ScanSource<T> {
             // One more entry tells whether this page is the last.
             Demand::Page(_) => MAX_PAGE.min(self.page.limit + 1),
         };
-        while self.buffer.len() < demand.entries() && self.next_page != ScanPosition::End {
+        while self.buffer.len() < demand.entries()
+            && self.next_page != ScanPosition::End
+            && self.paging.may_go_on()?
+        {
             let most = (most as usize).min(self.paging.left);
             let room = most.saturating_sub(self.buffer.len());
             let limit = u32::try_from(room).unwrap_or(u32::MAX).max(self.stride);
             let (items, next) = self.fetch(limit).await?;
-            // Expired and deleted rows count towards a page's limit until they are swept.
+            self.paging.filters.spend(limit as usize);
+            // A page's limit also counts the maps that fail a filter, and the expired and deleted
+            // rows that are not swept yet.
             let is_sparse = 2 * items.len() < limit as usize;
             self.stride = if is_sparse {
                 limit.saturating_mul(4).min(DEFAULT_PAGE)
@@ -202,10 +207,10 @@ impl<T> Source for ScanSource<T> {
 
     async fn count(mut self) -> Result<u32, Error> {
         self.apply_cursor()?;
-        let Some((kind, _)) = self.read_alone else {
+        let (Some((kind, _)), true) = (&self.read_alone, self.paging.filters.is_empty()) else {
             return Pager { source: self }.count_each().await;
         };
-        let bare = Scan::of_bare_keys(self.paging.target.clone(), kind).source;
+        let bare = Scan::of_bare_keys(self.paging.target.clone(), *kind).source;
         let source = ScanSource {
             paging: Paging {
                 page_size: DEFAULT_PAGE,
@@ -236,12 +241,25 @@ impl<T> ScanSource<T> {
         }
         page.check()?;
         let options = CallOptions::read(Route::Owners, self.paging.timeout);
-        let request = (self.request)(page, self.paging.r, self.paging.target.scope);
+        let mut request = (self.request)(page, self.paging.r, self.paging.target.scope);
+        let filters = &self.paging.filters;
+        match &mut request {
+            Request::Scan(scan) if scan.kind == Kind::Map => {
+                scan.filters = filters.for_nodes(&self.paging.target);
+            }
+            _ if filters.is_empty() => {}
+            _ => return Err(Error::local(ErrorKind::WrongKind, NO_FIELDS)),
+        }
         match (
             self.paging.target.call(options, request).await,
             &self.read_alone,
         ) {
-            (Ok(reply), _) => (self.read)(reply.node, reply.response),
+            (Ok(mut reply), _) => {
+                if let Response::Scanned(page) = &mut reply.response {
+                    page.keys.retain(|key| filters.pass(&key.state));
+                }
+                (self.read)(reply.node, reply.response)
+            }
             (Err(error), Some(reader)) => {
                 let key = error.key().cloned().ok_or(error)?;
                 self.fetch_alone(key, reader).await
@@ -263,11 +281,10 @@ impl<T> ScanSource<T> {
             Query::whole(&target, *kind, Ok)
         };
         let entry = match query.with_options(self.paging.r, self.paging.timeout).await {
-            Ok(answer) => answer
-                .response
-                .state
-                .is_something()
-                .then(|| to_entry(answer)),
+            Ok(answer) => {
+                let state = &answer.response.state;
+                (state.is_something() && self.paging.filters.pass(state)).then(|| to_entry(answer))
+            }
             Err(error) if error.is_about_content() => Some(Err(error.of_key(&key))),
             Err(error) => return Err(error),
         };
@@ -339,6 +356,8 @@ fn prefix_end(prefix: &[u8]) -> Option<ByteBuf> {
     Some(ByteBuf::from(after))
 }
 
+const NO_FIELDS: &str =
+    "only maps have fields to filter by; nothing was read: leave out the filter";
 const DEFAULT_PAGE: u32 = 1_000;
 /// The first byte of a position in a cursor.
 const START: u8 = 0;

@@ -38,6 +38,7 @@ impl<T: 'static> Scan<Entry<T>> {
                 scope,
                 timeout_ms: 0,
                 only_keys,
+                filters: Vec::new(),
             })
         });
         let to_entry = move |answer: ReadAnswer| {

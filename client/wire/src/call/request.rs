@@ -80,7 +80,9 @@ pub fn measured_access(request: &Request) -> Option<Access> {
         _ => return as_write(request).map(|_| Access::Write),
     };
     match read.part {
-        Part::Whole | Part::Element(_) | Part::Excerpt(_) => (!read.local).then_some(Access::Read),
+        Part::Whole | Part::Passing(_) | Part::Element(_) | Part::Excerpt(_) => {
+            (!read.local).then_some(Access::Read)
+        }
         Part::Page(_) | Part::Slice { .. } | Part::Count(_) | Part::Estimate => None,
     }
 }

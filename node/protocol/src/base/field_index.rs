@@ -12,17 +12,26 @@
 //! Row keys keep a partition key together, so its entries for one term are one range. In an index
 //! within partition keys, [the partition key](IndexDefinition::entry_prefix) precedes the term, so
 //! all its entries are one range.
+//!
+//! Behind the gate, each indexed field also has a **list of lacking documents**. The list is stored
+//! like an index whose only term is the empty text:
+//!
+//! ```text
+//!   "term" | bucket u64 | hash u64 | 0 1 | key's prefix  ->  build number | u8 is empty | dots
+//! ```
 
 use std::collections::BTreeSet;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::base::keys::{Bounds, KeyPrefix, prefix_of, vnode_end, vnode_prefix};
-use crate::base::storage::{Budget, ReadAhead, Source, SourceError, Table, decode_row};
+use crate::base::keys::{Bounds, KeyPrefix, RowKey, prefix_of, vnode_end, vnode_prefix};
+use crate::base::storage::{KeyRange, ReadAhead, Source, SourceError, Table, decode_row};
 use crate::mutants::mutant;
+use crdt::codec::{Decoder, Encoder};
+use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
 use ring::{BucketId, PartitionId, ReplicaCount, VnodeId};
@@ -62,6 +71,45 @@ pub struct IndexSearch {
     pub(crate) limit: usize,
     /// The searched partitions that the node owns in the layout that it reads by.
     pub(crate) partitions: Partitions,
+    pub(crate) lacking: Option<LackingSearch>,
+}
+
+/// The part of a find that reads the list of lacking documents.
+#[derive(Debug, Clone)]
+pub(crate) struct LackingSearch {
+    pub(crate) list: IndexId,
+    /// The term at which these documents are candidates.
+    pub(crate) term: Vec<u8>,
+    /// The prefixes of the searched keys.
+    pub(crate) keys: Range<Vec<u8>>,
+}
+
+/// Why a key is in a list of lacking documents.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct LackingEntry {
+    /// The key shows nothing at this owner.
+    pub(crate) is_empty: bool,
+    /// The entry stays until every owner has those of these events that this owner has.
+    pub(crate) awaited: DotSet,
+}
+
+impl LackingEntry {
+    /// Returns the bytes that follow the build number.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut encoder = Encoder::with_capacity(64);
+        encoder.u8(self.is_empty.into());
+        self.awaited.encode(&mut encoder);
+        encoder.finish()
+    }
+
+    /// Decodes a value, including its build number.
+    pub(crate) fn decode(value: &[u8]) -> Option<Self> {
+        let (&is_empty, awaited) = value.get(size_of::<u64>()..)?.split_first()?;
+        Some(Self {
+            is_empty: is_empty == 1,
+            awaited: DotSet::decode(&mut Decoder::new(awaited)).ok()?,
+        })
+    }
 }
 
 impl IndexId {
@@ -80,6 +128,11 @@ impl IndexId {
 
     fn entry_key(self, prefix: &[u8], term: &[u8], row: &[u8]) -> Vec<u8> {
         [ENTRY, &self.to_bytes(), prefix, term, row].concat()
+    }
+
+    /// Returns the key of an entry in a list of lacking documents.
+    pub(crate) fn lacking_key(self, key: &[u8]) -> Vec<u8> {
+        self.entry_key(&[], EMPTY_TEXT, key)
     }
 
     fn to_bytes(self) -> [u8; ID_BYTES] {
@@ -110,6 +163,34 @@ impl FieldIndex {
             path: path.into(),
             definition: plain_order.is_none().then(|| Box::new(index)),
         }
+    }
+
+    /// Returns the list of the documents that lack this index's field. All indexes of a field share
+    /// that list.
+    #[must_use]
+    pub fn lacking_list(&self) -> Self {
+        Self {
+            id: self.id_of_lacking_list(),
+            n: self.n,
+            path: self.path.clone(),
+            definition: None,
+        }
+    }
+
+    pub(crate) fn id_of_lacking_list(&self) -> IndexId {
+        let bucket = self.id.bucket;
+        let hash = xxh3_64_with_seed(&self.path, !bucket.0) << 1;
+        IndexId { bucket, hash }
+    }
+
+    pub(crate) fn is_lacking_list(&self) -> bool {
+        self.id == self.id_of_lacking_list()
+    }
+
+    /// Returns the key of the field's register in a document.
+    pub(crate) fn register_in(&self, key: &KeyPrefix) -> Result<RowKey, SourceError> {
+        let row = [key.as_bytes(), &self.path, &[Leaf::Register.code()]].concat();
+        RowKey::decode(&row).map_err(|error| SourceError::senseless(&row, error))
     }
 
     /// Returns whether a row of the index's bucket is the indexed register, or an indexed element.
@@ -201,11 +282,19 @@ impl IndexSearch {
         })
     }
 
+    /// Returns the entries that are read first.
     pub(crate) fn range(&self) -> ReadAhead {
-        let key = |position| self.index.entry_key(&self.prefix, position, &[]);
+        match self.lacking.as_ref().filter(|_| self.positions.is_empty()) {
+            Some(lacking) => self.range_of(lacking.list, EMPTY_TEXT, &lacking.keys),
+            None => self.range_of(self.index, &self.prefix, &self.positions),
+        }
+    }
+
+    fn range_of(&self, index: IndexId, prefix: &[u8], positions: &Range<Vec<u8>>) -> ReadAhead {
+        let key = |position| index.entry_key(prefix, position, &[]);
         ReadAhead {
             table: Table::Meta,
-            keys: key(&self.positions.start)..key(&self.positions.end),
+            keys: key(&positions.start)..key(&positions.end),
             entries: self.limit,
             reverse: self.is_descending,
         }
@@ -213,21 +302,51 @@ impl IndexSearch {
 
     /// Reads the candidates of all vnodes. The page claims no partition yet.
     pub(crate) fn run(&self, source: &dyn Source) -> Result<CandidatePage, SourceError> {
-        let mut candidates = Vec::new();
-        let budget = Budget::step(self.limit).within(PAGE_BYTES);
-        let has_stopped = self.range().visit_keys(source, budget, |entry| {
-            let corrupt = || SourceError::corrupt(entry, "not an index entry");
-            candidates.push(candidate_of(entry, &self.prefix).ok_or_else(corrupt));
-        })?;
-        let mut candidates: Vec<_> = candidates.into_iter().collect::<Result<_, _>>()?;
-        candidates.dedup();
-        let last = candidates.last().filter(|_| has_stopped);
-        Ok(CandidatePage {
-            next: last.map(|last| last.passed(self.is_descending)),
-            candidates,
+        let stored = self.range_of(self.index, &self.prefix, &self.positions);
+        let mut page = self.read(&stored, (&self.prefix, &[]), source)?;
+        if let Some(LackingSearch { list, term, keys }) = &self.lacking {
+            let lacking = self.range_of(*list, EMPTY_TEXT, keys);
+            page.unite(self.read(&lacking, (EMPTY_TEXT, term), source)?);
+        }
+        Ok(page)
+    }
+
+    /// Reads entries whose positions follow `prefix`, and puts `term` before each position.
+    fn read(
+        &self,
+        range: &ReadAhead,
+        (prefix, term): (&[u8], &[u8]),
+        source: &dyn Source,
+    ) -> Result<CandidatePage, SourceError> {
+        let mut page = CandidatePage {
             is_descending: self.is_descending,
             ..CandidatePage::default()
-        })
+        };
+        let keys = KeyRange {
+            from: &range.keys.start,
+            to: &range.keys.end,
+            reverse: range.reverse,
+        };
+        let (mut entries, mut bytes) = (0, 0);
+        source.try_scan_range(Table::Meta, keys, &mut |entry, value| {
+            let corrupt = || SourceError::corrupt(entry, "not an index entry");
+            let candidate = candidate_of(entry, prefix, term).ok_or_else(corrupt)?;
+            // Most emptied keys need no read, so a run of deletes must not use up the limit.
+            match LackingEntry::decode(value).is_some_and(|it| it.is_empty) {
+                true => page.emptied.push(candidate.position.clone()),
+                false => entries += 1,
+            }
+            bytes += entry.len() + term.len();
+            let is_full = entries >= self.limit || bytes >= PAGE_BYTES;
+            page.next = is_full.then(|| candidate.passed(self.is_descending));
+            page.candidates.push(candidate);
+            Ok(match is_full {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            })
+        })?;
+        page.candidates.dedup();
+        Ok(page)
     }
 }
 
@@ -238,16 +357,14 @@ fn encode_path(path: &FieldPath) -> Vec<u8> {
     Path::new(names.collect()).unwrap_or_default().prefix()
 }
 
-fn candidate_of(entry: &[u8], entry_prefix: &[u8]) -> Option<Candidate> {
+fn candidate_of(entry: &[u8], entry_prefix: &[u8], term: &[u8]) -> Option<Candidate> {
     let (_, row) = decode_entry(entry)?;
     let prefix = KeyPrefix::at_start_of(row)?;
     let end = entry.len() - row.len() + prefix.as_bytes().len();
     let (partition, sort) = prefix.keys();
+    let position = entry.get(ENTRY.len() + ID_BYTES + entry_prefix.len()..end)?;
     Some(Candidate {
-        position: entry
-            .get(ENTRY.len() + ID_BYTES + entry_prefix.len()..end)?
-            .to_vec()
-            .into(),
+        position: [term, position].concat().into(),
         key: Key {
             partition: partition.into(),
             sort: sort.into(),
@@ -285,6 +402,8 @@ pub(crate) fn markers_of_vnode(vnode: VnodeId) -> Bounds {
 
 const ENTRY: &[u8] = b"term";
 const MARKER: &[u8] = b"built";
+/// The term of the empty text.
+const EMPTY_TEXT: &[u8] = &[0, 1];
 const ID_BYTES: usize = 16;
 /// Limits a page of very long keys.
 const PAGE_BYTES: usize = 64 << 10;

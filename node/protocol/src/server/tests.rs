@@ -184,6 +184,7 @@ fn a_peer_is_greeted_first_and_called_only_while_it_is_connected_and_confirmed()
 fn pages_begin_only_while_the_largest_replies_would_fit_also_for_peers() {
     let mut case = Case::new(&cluster(1), Arc::default());
     let scan = Request::Scan(wire::ScanRequest {
+        filters: Vec::new(),
         bucket: "values".to_owned(),
         kind: Kind::Value,
         partition: b"ada".to_vec().into(),

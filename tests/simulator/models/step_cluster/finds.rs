@@ -61,33 +61,35 @@ fn declare(cluster: &mut StepCluster, indexes: &[Index]) {
 }
 
 fn add(cluster: &mut StepCluster, elements: Range<u32>) {
-    let operation = OperationId {
-        client: (1, 1),
-        sequence: elements.start.into(),
+    let sequence = elements.start.into();
+    let elements = elements.map(|number| number.to_be_bytes().to_vec().into());
+    let edit = Edit {
+        path: index().field.names().to_vec(),
+        kind: Kind::Set,
+        mutation: Mutation::Add(elements.collect()),
     };
-    let mutation = Mutation::Add(
-        elements
-            .map(|number| number.to_be_bytes().to_vec().into())
-            .collect(),
-    );
+    let write = Request::Write(write_of(edit, sequence));
+    assert!(matches!(cluster.request(A, &write), Response::Written(_)));
+}
+
+pub(super) fn write_of(edit: Edit, sequence: u64) -> WriteRequest {
     let item = WriteItem {
         sort: Vec::new().into(),
-        edits: vec![Edit {
-            path: index().field.names().to_vec(),
-            kind: Kind::Set,
-            mutation,
-        }],
+        edits: vec![edit],
         context: Vec::new().into(),
         only_if_current: false,
         fingerprint: None,
         excerpt: Vec::new(),
         requirements: Vec::new(),
     };
-    let write = WriteRequest {
+    WriteRequest {
         bucket: "b".to_owned(),
         partition: vec![1].into(),
         items: vec![item],
-        operation,
+        operation: OperationId {
+            client: (1, 1),
+            sequence,
+        },
         age_ms: 0,
         ttl_ms: None,
         w: None,
@@ -98,11 +100,7 @@ fn add(cluster: &mut StepCluster, elements: Range<u32>) {
         pw: None,
         scope: Scope::Local,
         finished: None,
-    };
-    assert!(matches!(
-        cluster.request(A, &Request::Write(write)),
-        Response::Written(_)
-    ));
+    }
 }
 
 fn ask(cluster: &mut StepCluster, node: NodeId, element: u32) -> FindResponse {
@@ -114,6 +112,7 @@ fn ask(cluster: &mut StepCluster, node: NodeId, element: u32) -> FindResponse {
         cursor: None,
         limit: 10,
         extension: None,
+        lacking: None,
         r: None,
         timeout_ms: 1_000,
     };

@@ -17,6 +17,7 @@ mod guards;
 mod hidden_rows;
 mod hints;
 mod housekeeping;
+mod lacking;
 mod laggards;
 mod lifetimes;
 mod lost_replicas;

@@ -111,6 +111,7 @@ impl Owners {
             timeout_ms: 5_000,
             scope: Scope::Local,
             only_keys: false,
+            filters: Vec::new(),
         };
         match self.cluster.request(NodeId(at), &Request::Scan(scan)) {
             Response::Scanned(page) => {
@@ -132,6 +133,7 @@ impl Owners {
             kind: Kind::Map,
             form,
             limit,
+            filters: Vec::new(),
         });
         match self.cluster.request(NodeId(at), &request) {
             Response::Entries(page) => page,

@@ -247,6 +247,8 @@ pub const SOMETIMES: &[&str] = &[
     "the condition of a strong write failed",
     "the copy of a watcher was checked",
     "the hit of a find was checked",
+    "a hit lacked its field",
+    "a hit passed a filter",
     "a range of a partition key had a hit",
     "an ordinary index had a hit within a partition key",
     "the holder of a lease fell silent",

@@ -229,6 +229,7 @@ impl Simulation {
             }
             (RequestKind::Scan, _) => {
                 request = Request::Scan(ScanRequest {
+                    filters: Vec::new(),
                     bucket: bucket.to_owned(),
                     kind: probes::KIND,
                     partition: key.partition,
@@ -258,6 +259,7 @@ impl Simulation {
                         kind: probes::KIND,
                         form: EntryForm::Contents,
                         limit: 10,
+                        filters: Vec::new(),
                     }),
                 };
             }

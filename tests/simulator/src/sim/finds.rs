@@ -1,8 +1,8 @@
 //! Two clients write documents while a third finds them, and operators create and drop the indexes.
 //! The invariant `finds` judges the hits. All three clients stay in one region. A find searches the
-//! whole bucket, or one partition key.
+//! whole bucket, or one partition key. Some finds take the documents without the register, or have
+//! a filter.
 
-use std::collections::VecDeque;
 use std::ops::{Bound, Range};
 
 use super::buckets::vnode_of;
@@ -15,9 +15,10 @@ use super::requests::{Caller, milliseconds};
 use super::simulation::{RunPhase, Simulation};
 use crate::invariants::{Observation, Violation};
 use wire::{
-    BucketChange, Candidate, Condition, Durability, Edit, FindCursor, FindExtension, FindRequest,
-    FindRound, IndexDefinition, IndexMember, IndexedValue, Key, Kind, Mutation, OperationId,
-    Outcome, Part, ReadRequest, Request, Response, Scope, ValueOrder,
+    BucketChange, Candidate, Condition, Durability, Edit, Filter, FindCursor, FindExtension,
+    FindHits, FindRequest, FindRound, IndexDefinition, IndexMember, IndexedValue, Key, Kind,
+    Lacking, Mutation, OperationId, Outcome, Part, ReadRequest, Request, Response, Scope, State,
+    ValueOrder,
 };
 
 pub(crate) const BUCKET: &str = "documents";
@@ -47,6 +48,7 @@ pub(crate) enum DocumentChange {
     /// Assigns the register, or adds to the set.
     Put(Kind, u64),
     RemoveElement(u64),
+    RemoveRegister,
     Delete,
 }
 
@@ -55,15 +57,59 @@ pub(crate) struct Find {
     pub(crate) kind: Kind,
     pub(crate) index: IndexDefinition,
     pub(crate) wanted: Vec<u64>,
+    /// The value that stands for a missing register.
+    pub(crate) default: Option<u64>,
+    /// A node has not listed all documents without the register, as before the end of an upgrade.
+    pub(crate) omits_lacking: bool,
+    /// The set of each hit must have one of these values.
+    pub(crate) filter: Option<Range<u64>>,
     pub(crate) began: Instant,
     pub(crate) hits: Vec<Candidate>,
     pub(crate) request: FindRequest,
     round: FindRound,
-    unread: VecDeque<Candidate>,
+    unconfirmed: Option<FindHits<()>>,
     /// The requests of the current step that have not ended.
     awaited: usize,
     /// A find within a partition key has asked r owners in this round, and goes on with all.
     has_asked_owners: bool,
+}
+
+impl Find {
+    fn filters(&self) -> Vec<Filter> {
+        let bound = |value| number(value).into_bytes().into();
+        let filter = |values: &Range<u64>| Filter {
+            field: Kind::Set.name().parse().expect("a valid path"),
+            order: ValueOrder::Decimals,
+            conditions: vec![Condition::Range(
+                Bound::Included(bound(values.start)),
+                Bound::Excluded(bound(values.end)),
+            )],
+            passes_lacking: false,
+        };
+        self.filter.iter().map(filter).collect()
+    }
+
+    /// Judges the next candidate by its document. Returns whether the document is a hit.
+    fn confirm(&mut self, document: &State) -> Option<bool> {
+        let mut round = self.unconfirmed.take()?;
+        let candidate = round.unread().next()?.clone();
+        let mut values = document.values_at(self.index.field.names());
+        if let (true, Some(default)) = (values.is_empty(), self.default) {
+            values.push(stored(self.kind, default).into());
+        }
+        let key = self.request.stored_key(&self.index, &candidate);
+        // The coordinator has emptied the documents that fail the filter.
+        let positions = match document.is_something() {
+            true => self.request.hits(&self.index, key, &values),
+            false => Vec::new(),
+        };
+        let places = round.handle_read(&candidate, positions);
+        let is_hit = !places.is_empty();
+        places.into_iter().for_each(|place| round.add(place, ()));
+        (self.hits).extend(round.release().into_iter().map(|(hit, ())| hit));
+        self.unconfirmed = Some(round).filter(|round| !round.is_read());
+        Some(is_hit)
+    }
 }
 
 /// Returns a value as a number. In an index of numbers, eight values share each term.
@@ -176,6 +222,10 @@ impl Simulation {
                     Mutation::Remove(vec![stored(Kind::Set, value).into()]),
                 ),
             ),
+            (3, _) => (
+                DocumentChange::RemoveRegister,
+                edit(Kind::Register, Mutation::Delete),
+            ),
             (..8, _) => (
                 DocumentChange::Put(Kind::Set, value),
                 edit(
@@ -284,10 +334,22 @@ impl Simulation {
             true => number(value).into_bytes().into(),
             false => stored(kind, value).into(),
         };
-        let wanted = range
-            .clone()
-            .step_by(1 + usize::from(is_compound))
-            .collect();
+        let mut wanted = Vec::from_iter(range.clone().step_by(1 + usize::from(is_compound)));
+        let (default, lacking) = match (kind, self.random.u8(..4)) {
+            (Kind::Register, 0) => {
+                let default = self.random.u64(range.start..=range.end);
+                (
+                    Some(default),
+                    Some(Lacking::As(stored(kind, default).into())),
+                )
+            }
+            (Kind::Register, 1) if !is_compound => {
+                wanted.clear();
+                (None, Some(Lacking::Only))
+            }
+            _ => (None, None),
+        };
+        let filter = self.chance(0.25).then_some(VALUES / 4..VALUES * 3 / 4);
         let end = match range.end - range.start {
             1 if within.is_some() => Bound::Included(bound(range.start)),
             _ => Bound::Excluded(bound(range.end)),
@@ -301,6 +363,7 @@ impl Simulation {
                 is_descending: self.random.bool(),
                 within: within.map(Into::into),
             }),
+            lacking,
             needs_numbers: false,
             cursor: None,
             limit: self.random.u32(2..12),
@@ -312,11 +375,14 @@ impl Simulation {
             kind,
             index,
             wanted,
+            default,
+            omits_lacking: false,
+            filter,
             began: self.queue.now(),
             hits: Vec::new(),
             round: FindRound::of(&request),
             request,
-            unread: VecDeque::new(),
+            unconfirmed: None,
             awaited: 0,
             has_asked_owners: false,
         });
@@ -328,13 +394,17 @@ impl Simulation {
         let Some(mut find) = self.finds.current.take_if(|find| find.awaited == 0) else {
             return;
         };
-        let (nodes, request) = if let Some(Candidate { key, .. }) = find.unread.front() {
+        let unread = find.unconfirmed.as_ref().and_then(|it| it.unread().next());
+        let (nodes, request) = if let Some(Candidate { key, .. }) = unread {
             let read = ReadRequest {
                 bucket: BUCKET.to_owned(),
                 key: key.clone(),
                 path: Vec::new(),
                 kind: Kind::Map,
-                part: Part::Whole,
+                part: match find.filter {
+                    Some(_) => Part::Passing(find.filters()),
+                    None => Part::Whole,
+                },
                 r: None,
                 local: false,
                 timeout_ms: milliseconds(PATIENCE),
@@ -398,19 +468,20 @@ impl Simulation {
                 .handle_reply(self.nodes[node].id, *reply)
                 .or_else(|| Some(find.round.accept_stale()?.1))
                 .map(|found| {
-                    find.request.cursor = found.page.next.map(|from| FindCursor {
+                    let from = find.request.cursor.take().map(|cursor| cursor.from);
+                    find.request.cursor = found.page.next.clone().map(|from| FindCursor {
                         index: found.basis.index,
                         from,
                     });
-                    find.unread = found.page.candidates.into();
+                    find.omits_lacking |= found.page.omits_lacking;
+                    let round = FindHits::new(from, found.page);
+                    find.unconfirmed = Some(round).filter(|round| !round.is_read());
                     find.has_asked_owners = false;
                     self.finds.rounds += 1;
                 }),
-            Some(Response::Read(read)) => find.unread.pop_front().map(|candidate| {
-                let is_hit = find.request.confirms(&find.index, &candidate, &read.state);
+            Some(Response::Read(read)) => find.confirm(&read.state).map(|is_hit| {
                 self.coverage
                     .add("a candidate did not match", (!is_hit).into());
-                find.hits.extend(is_hit.then_some(candidate));
             }),
             _ => None,
         }
@@ -418,7 +489,7 @@ impl Simulation {
         if has_advanced {
             find.awaited = 0;
             self.finds.step += 1;
-            if find.unread.is_empty() && find.request.cursor.is_none() {
+            if find.unconfirmed.is_none() && find.request.cursor.is_none() {
                 self.check_find()
             } else {
                 self.continue_find()
@@ -450,6 +521,8 @@ impl Simulation {
         let mut latest_first = losses.into_iter().rev();
         let durable_since = latest_first.nth(survives_loss.into()).unwrap_or(0);
         let path = match find.request.partition_key() {
+            _ if find.request.lacking == Some(Lacking::Only) => "a hit lacked its field",
+            None if find.filter.is_some() => "a hit passed a filter",
             None => "the hit of a find was checked",
             Some(_) if find.index.is_within_partition_key => "a range of a partition key had a hit",
             Some(_) => "an ordinary index had a hit within a partition key",

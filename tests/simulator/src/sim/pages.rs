@@ -64,6 +64,7 @@ impl Simulation {
             kind: read.kind,
             form: EntryForm::State,
             limit,
+            filters: Vec::new(),
         }))
     }
 
@@ -212,6 +213,7 @@ fn scan(read: &ReadRequest, limit: u32, random: &mut fastrand::Rng) -> Request {
         timeout_ms: 0,
         scope: read.scope,
         only_keys: false,
+        filters: Vec::new(),
     })
 }
 

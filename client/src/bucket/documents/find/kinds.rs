@@ -42,6 +42,7 @@ async fn look(
         condition: Condition::ANY,
         cursor: None,
         limit: 1,
+        lacking: None,
         extension: Some(FindExtension {
             within: within.map(|key| key.to_vec().into()),
             ..FindExtension::default()

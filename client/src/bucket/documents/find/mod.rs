@@ -3,22 +3,24 @@
 mod confirm;
 mod cursors;
 mod kinds;
+mod lacking;
 mod steps;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
-use std::ops::{Bound, RangeBounds};
+use std::ops::RangeBounds;
 
 use serde::Serialize;
 use serde_bytes::ByteBuf;
 
-use super::mapping::{Criterion, DocumentType, SearchValue};
+use super::mapping::{Criterion, DocumentType, FieldView};
 use crate::answers::ReadAnswer;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operations::{Demand, Entry, Pager, Paging, Source, paging_in};
 use wire::{
-    Candidate, Condition, FieldPath, FindCursor, FindRequest, IndexDefinition, Key, MAX_COUNT,
+    Candidate, Condition, FieldPath, FindCursor, FindHits, FindRequest, IndexDefinition, Key,
+    MAX_COUNT,
 };
 
 /// A [`Pager`] over the documents whose [indexed](crate::Client::create_index) field meets a
@@ -44,12 +46,15 @@ use wire::{
 ///
 /// Every hit comes from an ordinary read with the find's r, and matches. With r + w > n, a find
 /// returns every document whose matching value was acknowledged before the find and stays
-/// unchanged. A find is not a snapshot: a document whose value changes may appear twice, or not at
-/// all. A range can return a document once for each matching element of a set.
+/// unchanged. A range can return a document once for each matching element of a set.
 ///
-/// A find selects the documents that the same comparison selects in Rust. Unless the index is
-/// known to do that for the field's type, the find fails with
-/// [`BadRequest`](ErrorKind::BadRequest).
+/// A find is not a snapshot. It reads its candidates in rounds: a page at a time, or 512 if it has
+/// the default page size and is read hit by hit. A value that moves within a round is returned at
+/// its new place. One that moves to another round may appear twice, or not at all.
+///
+/// A find selects the documents that the same comparison selects in Rust, also those that lack the
+/// field and have its default, or have it under an `alias`. Unless the index is known to do that
+/// for the field's type, the find fails with [`BadRequest`](ErrorKind::BadRequest).
 ///
 /// Ranges and order work for texts, `char`, `bool`, `Uuid`, numbers, decimals, `SystemTime`, the
 /// `Naive` types of `chrono`, the types of `chrono` and `time` that have a date, and any type or
@@ -63,8 +68,13 @@ use wire::{
 /// - A `String` in an index of numbers, decimals or times is compared as a number or a time.
 /// - If a `with` module converts a field to anything but a time or a `Uuid`, search for the stored
 ///   form with [`Bucket::find`](crate::Bucket::find).
-/// - With `skip_serializing_if`, a find is refused if the skipped value would match. A range checks
-///   that for `0`, `""` and `false`.
+/// - With `skip_serializing_if`, only `eq` works, unless the skipped default is `None`, a variant,
+///   `0`, `1`, `""`, a `bool` or a bound of the range.
+/// - With an `alias` or a generated default, a find reads every document that lacks the register,
+///   which for a set is every document. A range is refused beyond 1,000 of those.
+/// - A variant is found under each `alias`, except in a compound index or within a partition key. A
+///   variant with `serde(other)` cannot be found.
+/// - A compound index knows neither the defaults nor the aliases of its members.
 /// - A member of an enum or of a `serde_json::Value` is compared without a type, in the order of
 ///   the index.
 /// - A counter, a flag, a `Max`, a `Min`, a `List` or a nested struct cannot be found.
@@ -95,12 +105,15 @@ pub struct FindSource<T> {
     within: Option<ByteBuf>,
     compares_digits_as_text: bool,
     /// `None` for raw maps.
-    document_type: Option<DocumentType>,
+    pub(super) document_type: Option<DocumentType>,
     decode: fn(ReadAnswer) -> Result<T, Error>,
     /// Known after the first reply.
     search: Option<Search>,
-    unread: VecDeque<Candidate>,
+    /// `None` between two rounds.
+    round: Option<FindHits<Option<Hit<T>>>>,
     has_all_candidates: bool,
+    /// How many documents were read, and how many of those were hits.
+    examined: (usize, usize),
     ready: VecDeque<(Hit<T>, FindCursor)>,
     /// The keys of the hits, if the find only counts them.
     counted: Option<BTreeSet<Key>>,
@@ -117,6 +130,11 @@ struct Search {
     index_hash: u64,
     /// The request for the next candidates.
     request: FindRequest,
+    /// The conditions that follow that of the request, for the other names of a variant.
+    later: VecDeque<Condition>,
+    view: FieldView,
+    /// The hits that no node can place, because they lack the field and have different values.
+    unplaced: Vec<Candidate>,
 }
 
 impl<T: 'static> Find<T> {
@@ -135,8 +153,9 @@ impl<T: 'static> Find<T> {
             document_type: None,
             decode,
             search: None,
-            unread: VecDeque::new(),
+            round: None,
             has_all_candidates: false,
+            examined: (0, 0),
             ready: VecDeque::new(),
             counted: None,
             position: None,
@@ -154,30 +173,16 @@ impl<T: 'static> Find<T> {
         self
     }
 
-    /// Finds the documents whose register has this value, or whose set has this element. For a
-    /// member of a compound index, `None` finds the documents without a value.
+    /// Finds the documents whose register has this value, or whose set has this element. `None`
+    /// finds the documents without a value.
     pub fn eq(self, value: impl Serialize) -> Self {
-        match SearchValue::new(&value) {
-            Ok(value) => self.and(value.map_or(Criterion::Missing, Criterion::Equal)),
-            Err(mismatch) => self.failing(refusal(mismatch)),
-        }
+        self.and(Criterion::equal(&value))
     }
 
     /// Finds the documents with a text, a number or a time in this range. Numbers and times need an
     /// index with their [order](crate::ValueOrder).
     pub fn range<V: Serialize>(self, range: impl RangeBounds<V>) -> Self {
-        let encode = |bound: Bound<&V>| {
-            let (Bound::Included(value) | Bound::Excluded(value)) = bound else {
-                return Ok(Bound::Unbounded);
-            };
-            let value = SearchValue::new(value).map_err(refusal)?;
-            let value = value.ok_or_else(|| refusal("`None` cannot bound a range; use a value"))?;
-            Ok(bound.map(|_| value))
-        };
-        match (encode(range.start_bound()), encode(range.end_bound())) {
-            (Ok(lower), Ok(upper)) => self.and(Criterion::Range(lower, upper)),
-            (Err(error), _) | (_, Err(error)) => self.failing(error),
-        }
+        self.and(Criterion::range(&range))
     }
 
     /// Finds the documents with a text that begins with this prefix.
@@ -192,7 +197,7 @@ impl<T: 'static> Find<T> {
         if condition == Condition::ANY {
             return self;
         }
-        self.and(Criterion::Stored(condition))
+        self.and(Ok(Criterion::Stored(condition)))
     }
 
     /// Lets [`matching`](Self::matching) compare numbers as text, as for postal codes.
@@ -211,11 +216,12 @@ impl<T: 'static> Find<T> {
         self
     }
 
-    fn and(mut self, criterion: Criterion) -> Self {
-        if self.source.search.is_some() {
-            return self.failing(refusal(HAS_BEGUN));
+    fn and(mut self, criterion: Result<Criterion, String>) -> Self {
+        match criterion {
+            _ if self.source.search.is_some() => return self.failing(refusal(HAS_BEGUN)),
+            Ok(criterion) => self.source.criteria.push(criterion),
+            Err(problem) => return self.failing(refusal(problem)),
         }
-        self.source.criteria.push(criterion);
         self
     }
 
@@ -231,7 +237,12 @@ impl<T: 'static> Source for FindSource<T> {
     paging_in!(paging);
 
     async fn fill(&mut self, demand: Demand) -> Result<(), Error> {
-        self.search_for(demand.entries()).await
+        let is_streamed = matches!(demand, Demand::One) && self.paging.page_size == DEFAULT_PAGE;
+        let at_once = match is_streamed {
+            true => self.paging.left.min(STREAMED_ROUND),
+            false => self.paging.next_page_size(),
+        };
+        self.search_for(demand.entries(), at_once).await
     }
 
     fn pop(&mut self) -> Option<Result<Entry<T>, Error>> {
@@ -241,7 +252,7 @@ impl<T: 'static> Source for FindSource<T> {
     }
 
     fn cursor(&self) -> Option<String> {
-        let has_ended = self.has_all_candidates && self.unread.is_empty() && self.ready.is_empty();
+        let has_ended = self.is_searched() && self.ready.is_empty();
         let encode = |position| cursors::encode(position, self.is_descending);
         (!has_ended).then(|| self.position.as_ref().map_or_else(String::new, encode))
     }
@@ -258,7 +269,7 @@ impl<T: 'static> Source for FindSource<T> {
             Err(error) => error.key().cloned(),
         });
         self.counted = Some(keys.collect());
-        self.search_for(limit).await?;
+        self.search_for(limit, limit).await?;
         Ok(u32::try_from(self.hits().min(limit)).unwrap_or(MAX_COUNT))
     }
 }
@@ -272,3 +283,5 @@ fn refusal(reason: impl fmt::Display) -> Error {
 
 const HAS_BEGUN: &str = "it has already returned hits; set its condition and direction first";
 const DEFAULT_PAGE: u32 = 100;
+/// A few hundred hits fit into one round, within which no changing value is missed.
+const STREAMED_ROUND: usize = 512;

@@ -4,21 +4,23 @@
 //! find, and for a few types it has to encode the values differently and ask again.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
-use super::super::mapping::{Selection, Settings, select};
-use super::super::store_defaults::check_find;
+use super::super::mapping::{FieldView, Selection, Settings, select};
 use super::kinds::check_kind;
+use super::lacking::lacking_for;
 use super::{FindSource, Search, cursors, refusal};
 use crate::admission::with_queue_wait;
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use wire::{
-    Candidate, Condition, FailureCode, FindCursor, FindExtension, FindRequest, FindResponse,
-    IndexDefinition, MAX_CANDIDATES, Outcome, Request, Response,
+    Candidate, CandidatePage, Condition, FailureCode, FindCursor, FindExtension, FindHits,
+    FindRequest, FindResponse, IndexDefinition, Lacking, MAX_CANDIDATES, Outcome, Request,
+    Response,
 };
 
 impl<T: 'static> FindSource<T> {
@@ -29,36 +31,41 @@ impl<T: 'static> FindSource<T> {
             .map_or(self.ready.len(), BTreeSet::len)
     }
 
-    /// Returns how many hits may be ready or counted.
-    pub(super) fn most_hits(&self) -> usize {
-        match self.counted {
-            Some(_) => self.paging.left,
-            None => self.paging.next_page_size(),
-        }
+    /// Returns whether all candidates are fetched and read.
+    pub(super) fn is_searched(&self) -> bool {
+        self.has_all_candidates && self.round.is_none()
     }
 
-    /// Goes on until there are `wanted` hits, no candidate is left, or the time is up.
-    pub(super) async fn search_for(&mut self, wanted: usize) -> Result<(), Error> {
+    /// Goes on until there are `wanted` hits, no candidate is left, or the time is up. Each step aims
+    /// at `at_once` hits.
+    pub(super) async fn search_for(&mut self, wanted: usize, at_once: usize) -> Result<(), Error> {
         self.name.as_ref().map_err(Error::clone)?;
         let clock = self.paging.target.client.clock();
-        let timeout = self
-            .paging
-            .timeout
-            .unwrap_or_else(|| self.paging.target.client.profile().default_timeout());
+        let timeout = self.paging.timeout_or_default();
         let mut left = timeout;
         let mut rejected = 0;
-        while self.hits() < wanted && !(self.has_all_candidates && self.unread.is_empty()) {
+        while self.hits() < wanted && !self.is_searched() && self.paging.may_go_on()? {
             // With less time, a request could fail at a healthy node, and count against that node.
             if left < timeout / 10 {
                 return Err(timed_out(timeout, rejected));
             }
-            // The steps grow while candidates fail, as in a run of expired documents.
-            let count = self.most_hits().saturating_sub(self.hits()).max(rejected);
+            let lacking = at_once.saturating_sub(self.hits());
+            let (count, candidates) = match (self.paging.filters.is_empty(), self.examined) {
+                // The steps grow while candidates fail, as in a run of expired documents.
+                (true, _) => (
+                    lacking.max(rejected),
+                    lacking.max(rejected) + SPARE_CANDIDATES,
+                ),
+                (false, (read, hits)) => {
+                    let count = lacking.saturating_mul(read + READS_PER_HIT) / (hits + 1);
+                    (count.max(1), count.saturating_mul(2))
+                }
+            };
             let begun = clock.now();
             let (stepped, waited) = with_queue_wait(async {
-                match self.unread.is_empty() {
-                    true => self.fetch(count + SPARE_CANDIDATES, left).await.map(|()| 0),
-                    false => self.confirm(count, left).await,
+                match self.round {
+                    None => self.fetch(candidates, left).await.map(|()| 0),
+                    Some(_) => self.confirm(count, left).await,
                 }
             })
             .await;
@@ -68,6 +75,7 @@ impl<T: 'static> FindSource<T> {
         Ok(())
     }
 
+    /// Begins the next round, unless the reply shows that the request must be encoded differently.
     async fn fetch(&mut self, count: usize, timeout: Duration) -> Result<(), Error> {
         if self.paging.target.session.is_some() || !self.paging.target.scope.is_local() {
             return Err(refusal(
@@ -75,9 +83,9 @@ impl<T: 'static> FindSource<T> {
             ));
         }
         wire::validate_bucket_name(&self.paging.target.bucket)?;
-        let mut request = match &self.search {
-            Some(search) => search.request.clone(),
-            None => self.request_for(&self.select(None)?)?,
+        let (mut request, view) = match &self.search {
+            Some(search) => (search.request.clone(), None),
+            None => self.guessed_request()?,
         };
         if let Some(text) = &self.paging.resumed {
             self.position = Some(cursors::decode(text, self.is_descending)?);
@@ -86,6 +94,11 @@ impl<T: 'static> FindSource<T> {
         }
         request.r = self.paging.r;
         request.limit = u32::try_from(count).unwrap_or(u32::MAX).min(MAX_CANDIDATES);
+        let client = Arc::clone(&self.paging.target.client);
+        // Nodes of 0.7.0 refuse both parts. Their reply leads to a refusal that names the remedy.
+        if request.lacking.take_if(|_| !client.has_format_10()) == Some(Lacking::Only) {
+            request.extension.get_or_insert_default().leading.clear();
+        }
         let found = ask(&self.paging.target, &request, timeout).await;
         let FindResponse { basis, page, .. } = found.map_err(|error| self.explain(error))?;
         let index = request.index_in(&basis);
@@ -94,38 +107,120 @@ impl<T: 'static> FindSource<T> {
             .as_ref()
             .is_none_or(|search| search.index != index)
         {
-            let selection = self.select(Some(&index))?;
-            if let Some(leading) = &selection.needs_short_years {
-                check_years(&self.paging.target, &request, leading, &index, timeout).await?;
-            }
-            if self.document_type.is_none() && page.has_skipped && page.candidates.is_empty() {
-                check_kind(&self.paging.target, &request, &index, timeout).await?;
-            }
-            let is_as_sent =
-                selection.condition == request.condition && selection.leading == request.leading();
-            let request = self.request_for(&selection)?;
-            if let Some(document) = self.document_type.filter(|_| basis.lacks_defaults) {
-                check_find(document.unstored, &index, &request)?;
-            }
-            self.search = Some(Search {
-                index,
-                index_hash: basis.index,
-                request,
-            });
-            if !is_as_sent {
-                return Ok(());
-            }
+            // Boxed, because only the first round needs this future.
+            let search = Box::pin(self.check(&request, index, view, &page, timeout)).await?;
+            self.search = Some(search);
         }
-        if let Some(search) = &mut self.search {
-            search.index_hash = basis.index;
-            search.request.cursor = page.next.map(|from| FindCursor {
-                index: basis.index,
-                from,
-            });
-            self.has_all_candidates = search.request.cursor.is_none();
-            self.unread = page.candidates.into();
+        let Some(search) = &mut self.search else {
+            return Ok(());
+        };
+        // Any reply tells whether the cluster has turned on the format for lacking documents.
+        if page.omits_lacking || !client.has_format_10() {
+            search.check_without_lacking(basis.lacks_defaults)?;
         }
+        let wanted = &search.request;
+        let lacking = wanted.lacking.as_ref().filter(|_| client.has_format_10());
+        if (&wanted.condition, wanted.leading(), lacking)
+            != (
+                &request.condition,
+                request.leading(),
+                request.lacking.as_ref(),
+            )
+        {
+            return Ok(());
+        }
+        search.index_hash = basis.index;
+        self.begin_round(request.cursor, page);
         Ok(())
+    }
+
+    fn begin_round(&mut self, from: Option<FindCursor>, mut page: CandidatePage) {
+        let Some(search) = &mut self.search else {
+            return;
+        };
+        let (index, request) = (search.index_hash, &mut search.request);
+        request.cursor = page.next.clone().map(|from| FindCursor { index, from });
+        self.has_all_candidates = request.cursor.is_none() && search.later.is_empty();
+        page.unite(CandidatePage {
+            candidates: search.unplaced.clone(),
+            ..CandidatePage::default()
+        });
+        self.round = Some(FindHits::new(from.map(|it| it.from), page));
+        self.release();
+    }
+
+    /// Goes on with the next name of a variant, if the candidates of the last one have ended.
+    pub(super) fn seek_next_name(&mut self) {
+        if let Some(search) = self
+            .search
+            .as_mut()
+            .filter(|it| it.request.cursor.is_none())
+            && let Some(condition) = search.later.pop_front()
+        {
+            let last = self.ready.back().map(|(_, behind_hit)| behind_hit);
+            search.request.cursor = last.or(self.position.as_ref()).cloned();
+            search.request.condition = condition;
+            search.request.lacking = lacking_for(&search.request, &search.view, false);
+        }
+    }
+
+    /// Returns the first request, as most indexes need it: they are named after their fields.
+    fn guessed_request(&self) -> Result<(FindRequest, Option<FieldView>), Error> {
+        let mut request = self.request_for(&self.select(None)?)?;
+        let is_field = self
+            .document_type
+            .is_none_or(|it| it.has_field(request.field.names()));
+        let view = is_field
+            .then(|| FieldView::new(self.document_type, &request.field, self.criteria.first()));
+        let view = view
+            .and_then(Result::ok)
+            .filter(|_| self.criteria.len() <= 1);
+        request.lacking = view
+            .as_ref()
+            .and_then(|view| lacking_for(&request, view, false));
+        Ok((request, view))
+    }
+
+    /// Encodes the find for the index that has answered `sent`, and refuses a find that would not be
+    /// exact. `view` is that of the guessed field.
+    async fn check(
+        &mut self,
+        sent: &FindRequest,
+        index: IndexDefinition,
+        view: Option<FieldView>,
+        page: &CandidatePage,
+        timeout: Duration,
+    ) -> Result<Search, Error> {
+        let selection = self.select(Some(&index))?;
+        if selection.conditions.len() > 1 && self.within.is_some() {
+            return Err(refusal(SEVERAL_NAMES));
+        }
+        if let Some(leading) = &selection.needs_short_years {
+            check_years(&self.paging.target, sent, leading, &index, timeout).await?;
+        }
+        if self.document_type.is_none() && page.has_skipped && page.candidates.is_empty() {
+            check_kind(&self.paging.target, sent, &index, timeout).await?;
+        }
+        let is_compound = !index.members().is_empty();
+        let criterion = self.criteria.first().filter(|_| !is_compound);
+        let view = match view.filter(|view| view.field == index.field && !is_compound) {
+            Some(view) => view,
+            None => FieldView::new(self.document_type, &index.field, criterion).map_err(refusal)?,
+        };
+        let mut request = self.request_for(&selection)?;
+        request.lacking = lacking_for(&request, &view, is_compound);
+        let mut search = Search {
+            index,
+            index_hash: 0,
+            request,
+            later: selection.conditions.into_iter().skip(1).collect(),
+            view,
+            unplaced: Vec::new(),
+        };
+        if search.has_unplaced() && self.paging.target.client.has_format_10() {
+            search.unplaced = self.place_lacking(&search, timeout).await?;
+        }
+        Ok(search)
     }
 
     fn select(&self, index: Option<&IndexDefinition>) -> Result<Selection, Error> {
@@ -142,7 +237,8 @@ impl<T: 'static> FindSource<T> {
         Ok(FindRequest {
             bucket: self.paging.target.bucket.clone(),
             field: self.name.clone()?,
-            condition: selection.condition.clone(),
+            condition: selection.conditions[0].clone(),
+            lacking: None,
             needs_numbers: false,
             cursor: self.position.clone(),
             limit: 0,
@@ -203,6 +299,7 @@ async fn check_years(
         condition: Condition::Prefix(b"+".to_vec().into()),
         cursor: None,
         limit: 1,
+        lacking: None,
         ..request.clone()
     };
     signed.extension.get_or_insert_default().leading = leading.to_vec();
@@ -228,3 +325,7 @@ fn timed_out(timeout: Duration, rejected: usize) -> Error {
 
 /// A few stale candidates then cost no second request, and the last page is known as such.
 const SPARE_CANDIDATES: usize = 4;
+/// How many candidates a filter is expected to take for each hit, until the reads tell.
+const READS_PER_HIT: usize = 4;
+const SEVERAL_NAMES: &str = "the variant is stored under several names, which an index does not \
+    sort by their keys; scan the partition key with a filter instead";

@@ -49,7 +49,6 @@ mod size;
 mod spellings;
 #[cfg(test)]
 mod tests;
-mod unstored;
 mod verify;
 
 pub(super) use blind::{addition, element};
@@ -62,11 +61,10 @@ pub(super) use mismatch::{Mismatch, dotted};
 pub(super) use reading::{Reader, Reading, decode, read, reader};
 pub(super) use replacement::replacement;
 pub(super) use search::{
-    Criterion, DocumentType, Naming, SearchValue, Selection, Settings, select,
+    Criterion, Defaults, DocumentType, FieldView, Selection, Settings, predicate, select,
 };
 pub use size::check_document_size;
 pub(super) use size::check_size;
-pub(super) use unstored::{Completion, Unstored};
 
 /// The names on the way to a field, outermost first.
 pub(super) type Path = Vec<serde_bytes::ByteBuf>;

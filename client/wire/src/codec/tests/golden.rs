@@ -109,6 +109,7 @@ fn scan_request() -> Request {
         timeout_ms: 500,
         scope: crate::Scope::Local,
         only_keys: false,
+        filters: Vec::new(),
     })
 }
 

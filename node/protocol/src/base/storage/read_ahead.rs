@@ -42,17 +42,7 @@ impl ReadAhead {
     /// # Errors
     /// When the store cannot be read. The vnode manager will meet the same error.
     pub fn run(&self, source: &dyn Source) -> Result<(), SourceError> {
-        self.visit_keys(source, Budget::step(self.entries), |_| ())
-            .map(drop)
-    }
-
-    /// Visits keys until the budget is spent, and returns whether it is.
-    pub(crate) fn visit_keys(
-        &self,
-        source: &dyn Source,
-        mut budget: Budget,
-        mut visit: impl FnMut(&[u8]),
-    ) -> Result<bool, SourceError> {
+        let mut budget = Budget::step(self.entries);
         let range = KeyRange {
             from: &self.keys.start,
             to: &self.keys.end,
@@ -60,13 +50,11 @@ impl ReadAhead {
         };
         source.scan_range(self.table, range, &mut |key, value| {
             budget.spend(key, value);
-            visit(key);
             match budget.is_spent() {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
             }
-        })?;
-        Ok(budget.is_spent())
+        })
     }
 }
 

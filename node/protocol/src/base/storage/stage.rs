@@ -68,7 +68,11 @@ impl<'a> Stage<'a> {
 
     /// The rows that the batch has changed so far, with `None` for deleted rows.
     pub(crate) fn changed_rows(&self) -> impl Iterator<Item = ChangeOfTable<'_>> {
-        self.changes.changes_of(Table::Data)
+        self.changes_of(Table::Data)
+    }
+
+    pub(crate) fn changes_of(&self, table: Table) -> impl Iterator<Item = ChangeOfTable<'_>> {
+        self.changes.changes_of(table)
     }
 
     /// Returns whether the batch writes or deletes a key, alone or with a range.

@@ -280,9 +280,7 @@ impl VnodeManager {
     fn update_field_indexes(&mut self, batch: &mut Batch<'_>) {
         let vnodes = &mut self.vnodes;
         mutant!(EntriesAwaitPolicies => if vnodes.conditions.policies.indexes.is_none() { return });
-        vnodes
-            .field_indexes
-            .update(vnodes.topology.bits(), &mut batch.stage);
+        vnodes.update_field_indexes(&mut batch.stage);
     }
 
     fn handle(&mut self, input: Input, batch: &mut Batch<'_>) -> Result<(), SourceError> {

@@ -18,7 +18,7 @@ use crate::service::cluster::{BucketProperties, BucketRecord};
 use common::time::{Moment, Time};
 use crdt::Context;
 use ring::{BucketId, NodeId, PartitionId, Token, VnodeId};
-use wire::{AccessChange, BucketChange, FindBasis, Response, RingRequest};
+use wire::{AccessChange, BucketChange, Filter, FindBasis, Response, RingRequest};
 
 /// What the server must do with a request.
 #[derive(Debug)]
@@ -123,6 +123,7 @@ pub(super) enum Answer {
         subject: Option<Subject>,
         /// The whole key is read, so its context gets a fingerprint.
         is_whole: bool,
+        filters: Vec<Filter>,
     },
     /// Many keys. `None` for a key that is not read.
     Many(Vec<Option<ResponseFormat>>),
@@ -206,6 +207,7 @@ pub(super) struct ScanPage {
     pub(super) query: StateQuery,
     pub(super) bucket: BucketId,
     pub(super) partition: ByteBuf,
+    pub(super) filters: Vec<Filter>,
     /// The most keys that the page may have.
     pub(super) limit: usize,
     pub(super) reverse: bool,

@@ -147,9 +147,10 @@ impl ClientApi {
                     query,
                     subject,
                     is_whole,
+                    filters,
                 },
                 OperationResult::Read(done),
-            ) => self.read_response(*query, *subject, *is_whole, done),
+            ) => self.read_response(*query, (*subject, *is_whole), filters, done),
             (Answer::Many(formats), OperationResult::ReadMany(done)) => {
                 self.read_many_response(formats, done)
             }
@@ -165,7 +166,7 @@ impl ClientApi {
                 .cluster()
                 .and_then(|cluster| keys(cluster, *listing, done)),
             (Answer::Entries(page), OperationResult::Read(done)) => {
-                self.entries_response(*page, done)
+                self.entries_response(page, done)
             }
             (Answer::Sample(query), OperationResult::Read(done)) => sample(*query, done),
             (Answer::Contents(query), OperationResult::Read(done)) => contents(*query, done),

@@ -15,6 +15,7 @@ use super::failure::{self, Work};
 use super::keys::{key_of, rest_of_partition, seal_position};
 use super::kinds::{StateQuery, state, visible_rows};
 use super::location::{deadline, quorum};
+use super::read::checked_filters;
 use super::scan::{rows_by_key, scanned_key};
 use crate::base::keys::{KeyPrefix, RowKey, bucket_of, successor};
 use crate::base::messages::{EntryRange, Selection, key_before_boundary};
@@ -23,17 +24,18 @@ use common::time::Moment;
 use crdt::{Context, Row};
 use ring::BucketId;
 use wire::{
-    EntriesRequest, EntriesResponse, EntryForm, Failure, Held, ListedKey, Page, Quota,
+    EntriesRequest, EntriesResponse, EntryForm, Failure, Filter, Held, ListedKey, Page, Quota,
     ReadResponse, Response,
 };
 
 /// The parts of a request for a page that are kept while it is in flight.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) struct EntryPage {
     query: StateQuery,
     bucket: BucketId,
     form: EntryForm,
     limit: usize,
+    filters: Vec<Filter>,
 }
 
 impl ClientApi {
@@ -47,6 +49,7 @@ impl ClientApi {
             kind,
             form,
             limit,
+            filters,
         } = request;
         let cluster = self.serving()?;
         let bucket = cluster.bucket(&keys.bucket)?;
@@ -84,6 +87,7 @@ impl ClientApi {
             bucket: id,
             form: *form,
             limit: usize::try_from(*limit).unwrap_or(usize::MAX),
+            filters: checked_filters(filters)?,
         };
         Ok(Accepted::operation(
             ClientOperation::Read(operation),
@@ -95,7 +99,7 @@ impl ClientApi {
     /// has a read and a failure of its own.
     pub(super) fn entries_response(
         &self,
-        page: EntryPage,
+        page: &EntryPage,
         done: Result<ReadDone, OperationError>,
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
@@ -137,13 +141,13 @@ impl ClientApi {
 impl EntryPage {
     /// Returns the contents of a key; `None` if the key shows nothing.
     fn show(
-        self,
+        &self,
         cluster: &ClusterView,
         prefix: &KeyPrefix,
         rows: &BTreeMap<RowKey, Row>,
         (bases, answered): (&Context, u8),
     ) -> Result<Option<Held>, Failure> {
-        let Self { query, bucket, .. } = self;
+        let Self { query, bucket, .. } = *self;
         let read = |state, context, ttl_ms| {
             Held::State(ReadResponse {
                 state,
@@ -158,8 +162,10 @@ impl EntryPage {
                 let contents = changes(query, rows)?;
                 (!contents.is_empty()).then_some(Held::Contents(contents))
             }
-            EntryForm::State => scanned_key(cluster, (query, bucket), prefix, rows, bases)?
-                .map(|key| read(key.state, key.context, key.ttl_ms)),
+            EntryForm::State => {
+                scanned_key(cluster, (query, bucket, &self.filters), prefix, rows, bases)?
+                    .map(|key| read(key.state, key.context, key.ttl_ms))
+            }
             EntryForm::Outline => {
                 let visible = visible_rows(query.now_ms, rows.iter());
                 let state = state(query, rows)?;

@@ -24,8 +24,9 @@ impl ClientApi {
             .index_named(&find.field)
             .ok_or_else(|| failure::unknown_index(find, bucket.index_definitions()))?;
         let is_plain = declared.to_plain().is_some();
-        let index = FieldIndex::new(bucket.storage_id(), bucket.n, declared.clone()).id;
-        let range = FindRange::of(find, cluster, bucket, &declared, index)?;
+        let stored = FieldIndex::new(bucket.storage_id(), bucket.n, declared.clone());
+        let range = FindRange::of(find, cluster, bucket, &declared, &stored)?;
+        let index = stored.id;
         if let Some(cursor) = &find.cursor
             && (cursor.index != range.hash || cursor.from.len() > MAX_CURSOR)
         {
@@ -78,6 +79,7 @@ impl ClientApi {
                 is_descending: find.is_descending(),
                 limit: find.limit.clamp(1, MAX_CANDIDATES) as usize,
                 partitions,
+                lacking: range.lacking,
             },
             deadline: deadline(now, find.timeout_ms)?,
         })))
@@ -108,7 +110,10 @@ impl ClientApi {
                 .is_some();
             let vnodes = vnodes(bucket.n).max(is_owner.into()) as u64;
             for (declared, index) in bucket.index_definitions().zip(bucket.field_indexes()) {
-                let mean = progress.get(&index.id).unwrap_or(&0).checked_div(vnodes);
+                // The list of lacking documents is built first, or alone after an upgrade.
+                let list = progress.get(&index.id_of_lacking_list());
+                let own = progress.get(&index.id).unwrap_or(&0);
+                let mean = (own + list.unwrap_or(own)).checked_div(2 * vnodes);
                 if let Some(Ok(percent @ ..100)) = mean.map(u8::try_from) {
                     builds.push(IndexBuild {
                         bucket: bucket.name.clone(),

@@ -6,12 +6,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::client_api::ClusterView;
 use super::failure;
-use crate::base::field_index::IndexId;
+use crate::base::field_index::{FieldIndex, LackingSearch};
 use crate::base::keys::KeyPrefix;
 use crate::mutants::mutant;
 use crate::service::cluster::BucketRecord;
 use ring::PartitionId;
-use wire::{Failure, FindRequest, IndexDefinition, IndexOrder, Key};
+use wire::{Failure, FindRequest, IndexDefinition, IndexOrder, Key, Lacking};
 
 /// The entries that a find reads.
 pub(super) struct FindRange {
@@ -22,6 +22,7 @@ pub(super) struct FindRange {
     pub(super) partition: Option<PartitionId>,
     /// Identifies the index and the partition key in cursors.
     pub(super) hash: u64,
+    pub(super) lacking: Option<LackingSearch>,
 }
 
 impl FindRange {
@@ -30,8 +31,9 @@ impl FindRange {
         cluster: &ClusterView,
         bucket: &BucketRecord,
         declared: &IndexDefinition,
-        index: IndexId,
+        stored: &FieldIndex,
     ) -> Result<Self, Failure> {
+        let index = stored.id;
         let is_suitable = index.order() == IndexOrder::Numbers || !find.needs_numbers;
         let positions = find.positions(declared).filter(|_| is_suitable);
         let mut positions = positions.ok_or_else(|| failure::unsuitable_index(find, declared))?;
@@ -41,6 +43,7 @@ impl FindRange {
             }
             return Ok(Self {
                 prefix: Vec::new(),
+                lacking: lacking(find, declared, stored, &mut positions, None),
                 positions,
                 partition: None,
                 hash: index.hash,
@@ -50,11 +53,11 @@ impl FindRange {
             .check()
             .map_err(|error| failure::of_limit(&error))?;
         let token = cluster.ring.token(bucket.id, key);
+        let first = KeyPrefix::new(bucket.n.into(), token, bucket.storage_id(), key, b"");
         if !declared.is_within_partition_key {
             // Between two terms lie the entries of all other partition keys.
             let term = find.sole_term(declared);
             let term = term.ok_or_else(|| failure::index_spans_partition_keys(declared))?;
-            let first = KeyPrefix::new(bucket.n.into(), token, bucket.storage_id(), key, b"");
             let (from, to) = first.partition_range();
             let [from, to] = [from, to].map(|row| [&term[..], &row].concat());
             positions.start = positions.start.max(from);
@@ -62,11 +65,41 @@ impl FindRange {
         }
         Ok(Self {
             prefix: declared.entry_prefix(key),
+            lacking: lacking(find, declared, stored, &mut positions, Some(&first)),
             positions,
             partition: Some(cluster.ring.partition(token)),
             hash: xxh3_64_with_seed(key, index.hash),
         })
     }
+}
+
+/// Returns the lacking documents whose positions would lie in the range, if a find asks for any.
+/// Empties the range if the find wants nothing else.
+fn lacking(
+    find: &FindRequest,
+    declared: &IndexDefinition,
+    stored: &FieldIndex,
+    positions: &mut Range<Vec<u8>>,
+    within: Option<&KeyPrefix>,
+) -> Option<LackingSearch> {
+    let (term, Range { start, end }) = match find.lacking.as_ref()? {
+        Lacking::As(value) => (declared.term(value)?, positions.clone()),
+        Lacking::Only => (Vec::new(), std::mem::take(positions)),
+    };
+    let [mut from, mut to] = [start, end].map(|bound| match bound.strip_prefix(&term[..]) {
+        Some(key) => key.to_vec(),
+        None if bound < term => Vec::new(),
+        // A key begins with its n, which is never 255.
+        None => vec![u8::MAX],
+    });
+    if let Some((first, end)) = within.map(KeyPrefix::partition_range) {
+        (from, to) = (from.max(first), to.min(end));
+    }
+    (from < to).then(|| LackingSearch {
+        list: stored.id_of_lacking_list(),
+        term,
+        keys: from..to,
+    })
 }
 
 fn earlier_end(of_find: Vec<u8>, of_partition_key: Vec<u8>) -> Vec<u8> {

@@ -20,7 +20,7 @@ use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
 use crate::mutants::mutant;
 use common::time::Moment;
-use wire::{Durability, Failure, Kind, Part, ReadRequest, ReadResponse, Response, State};
+use wire::{Durability, Failure, Filter, Kind, Part, ReadRequest, ReadResponse, Response, State};
 
 impl ClientApi {
     /// Whether owners may leave out rows by this node's clock. Nothing in the answer would show
@@ -48,6 +48,7 @@ impl ClientApi {
             depth: path.names().len(),
             detail: match read.part {
                 Part::Whole
+                | Part::Passing(_)
                 | Part::Element(_)
                 | Part::Page(_)
                 | Part::Excerpt(_)
@@ -58,6 +59,11 @@ impl ClientApi {
             reverse: matches!(&read.part, Part::Page(page) if page.reverse),
             ..StateQuery::new(read.kind, location.bucket.siblings, now)
         };
+        let filters = match &read.part {
+            Part::Passing(filters) => Some(checked_filters(filters)?),
+            _ => None,
+        };
+        let is_all = read.part == Part::Whole || filters.is_some();
         let mut session = None;
         let answer = match (&read.part, &selection) {
             (Part::Slice { context, .. }, _) => {
@@ -80,18 +86,20 @@ impl ClientApi {
                     Part::Element(element) => {
                         Some(location.subject(&read.key, &path, Some(element)))
                     }
-                    Part::Whole => Some(location.subject(&read.key, &path, None)),
+                    Part::Whole | Part::Passing(_) => {
+                        Some(location.subject(&read.key, &path, None))
+                    }
                     Part::Page(_)
                     | Part::Count(_)
                     | Part::Estimate
                     | Part::Excerpt(_)
                     | Part::Slice { .. } => None,
                 };
-                let is_whole = *part == Part::Whole && read.path.is_empty();
                 Answer::Read {
                     query,
                     subject,
-                    is_whole,
+                    is_whole: is_all && read.path.is_empty(),
+                    filters: filters.unwrap_or_default(),
                 }
             }
         };
@@ -102,7 +110,7 @@ impl ClientApi {
         let operation = ReadOperation {
             local: read.local,
             session,
-            may_abridge: read.part == Part::Whole && self.knows_what_has_expired(r),
+            may_abridge: is_all && self.knows_what_has_expired(r),
             with_windows: location.bucket.has_key_expiry(),
             scope: Some(read.scope),
             is_costly: matches!(read.part, Part::Count(_)),
@@ -121,19 +129,28 @@ impl ClientApi {
     pub(super) fn read_response(
         &self,
         query: StateQuery,
-        subject: Option<Subject>,
-        is_whole: bool,
+        (subject, is_whole): (Option<Subject>, bool),
+        filters: &[Filter],
         done: Result<ReadDone, OperationError>,
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
         let cluster = self.cluster()?;
+        let mut state = state(query, &done.rows)?;
+        if !passes(filters, &state) {
+            return Ok(Response::Read(ReadResponse {
+                state: State::Map(Vec::new()),
+                context: ByteBuf::new(),
+                answered: done.answered,
+                next: None,
+                ttl_ms: None,
+            }));
+        }
         let visible = visible_rows(query.now_ms, done.rows.iter());
         let fingerprint = is_whole.then(|| fingerprint_of(query.kind, &visible));
         let tokens = &cluster.tokens;
         let seal = |subject| tokens.seal_read(subject, &done.context, &done.rows, fingerprint);
         let token = subject.map(|subject| seal(subject).ok_or_else(failure::context_too_large));
         let next = done.until.and_then(|until| part_of(&until));
-        let mut state = state(query, &done.rows)?;
         if let (State::Estimate(count), Some(bound)) = (&mut state, done.sampled) {
             *count = samples::estimate(*count, bound);
         }
@@ -145,6 +162,15 @@ impl ClientApi {
             ttl_ms: ttl_of(&visible, query.now_ms),
         }))
     }
+}
+
+pub(super) fn checked_filters(filters: &[Filter]) -> Result<Vec<Filter>, Failure> {
+    wire::check_filters(filters).map_err(|error| failure::of_limit(&error))?;
+    Ok(filters.to_vec())
+}
+
+pub(super) fn passes(filters: &[Filter], state: &State) -> bool {
+    filters.iter().all(|filter| filter.passes(state))
 }
 
 /// Returns how many owners must answer a read.

@@ -20,7 +20,7 @@ impl ClientApi {
         let ReadManyRequest { mut first, others } = request;
         let is_of_one_moment = matches!(
             first.part,
-            Part::Whole | Part::Element(_) | Part::Excerpt(_)
+            Part::Whole | Part::Passing(_) | Part::Element(_) | Part::Excerpt(_)
         );
         if first.local || !is_of_one_moment {
             return Err(failure::bad_request(&NOT_TOGETHER));

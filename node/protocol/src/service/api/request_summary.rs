@@ -291,6 +291,7 @@ mod tests {
             timeout_ms: 1,
             scope: wire::Scope::Local,
             only_keys: false,
+            filters: Vec::new(),
         })
     }
 

@@ -11,6 +11,7 @@ use super::failure::{self, Work};
 use super::keys::key_of;
 use super::kinds::{StateQuery, fingerprint_of, is_one_row, state, visible_rows};
 use super::location::deadline;
+use super::read::{checked_filters, passes};
 use super::selection::keys_of_scan;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::key_before_boundary;
@@ -20,7 +21,9 @@ use crate::coordinator::{
 use common::time::Moment;
 use crdt::{Context, Row};
 use ring::BucketId;
-use wire::{Failure, FailureCode, Key, Response, ScanRequest, ScanResponse, ScannedKey, State};
+use wire::{
+    Failure, FailureCode, Filter, Key, Response, ScanRequest, ScanResponse, ScannedKey, State,
+};
 
 impl ClientApi {
     pub(super) fn accept_scan(&self, now: Moment, scan: &ScanRequest) -> Result<Accepted, Failure> {
@@ -51,6 +54,7 @@ impl ClientApi {
             reverse: scan.page.reverse,
             is_one_row: is_one_row(scan.kind) && !location.bucket.has_key_expiry(),
             only_keys: scan.only_keys,
+            filters: checked_filters(&scan.filters)?,
         };
         Ok(Accepted::operation(
             ClientOperation::Read(operation),
@@ -95,9 +99,9 @@ impl ClientApi {
         let mut bytes = 0;
         for (index, (prefix, rows)) in by_key.iter().enumerate() {
             let scanned = if page.only_keys {
-                bare_key(page.query, prefix, rows)
+                bare_key(page, prefix, rows)
             } else {
-                let shown_as = (page.query, page.bucket);
+                let shown_as = (page.query, page.bucket, &page.filters[..]);
                 scanned_key(cluster, shown_as, prefix, rows, &done.bases)
             };
             let scanned = scanned.and_then(|key| {
@@ -144,10 +148,10 @@ pub(super) fn rows_by_key(rows: BTreeMap<RowKey, Row>) -> Vec<RowsOfKey> {
     by_key
 }
 
-/// Returns a key with its state and context, unless it shows nothing.
+/// Returns a key with its state and context, unless it shows nothing or fails a filter.
 pub(super) fn scanned_key(
     cluster: &ClusterView,
-    (query, bucket): (StateQuery, BucketId),
+    (query, bucket, filters): (StateQuery, BucketId, &[Filter]),
     prefix: &KeyPrefix,
     rows: &BTreeMap<RowKey, Row>,
     bases: &Context,
@@ -155,7 +159,7 @@ pub(super) fn scanned_key(
     let now_ms = query.now_ms;
     let visible = visible_rows(now_ms, rows.iter());
     let state = state(query, rows)?;
-    if visible.is_empty() || !state.is_something() {
+    if visible.is_empty() || !state.is_something() || !passes(filters, &state) {
         return Ok(None);
     }
     let key = key_of(prefix);
@@ -173,14 +177,15 @@ pub(super) fn scanned_key(
     }))
 }
 
-/// Returns a key without its state and context, unless it shows nothing.
+/// Returns a key without its state and context, unless it shows nothing or fails a filter.
 fn bare_key(
-    query: StateQuery,
+    page: &ScanPage,
     prefix: &KeyPrefix,
     rows: &BTreeMap<RowKey, Row>,
 ) -> Result<Option<ScannedKey>, Failure> {
-    let is_visible = !visible_rows(query.now_ms, rows.iter()).is_empty();
-    let exists = is_visible && state(query, rows)?.is_something();
+    let is_visible = !visible_rows(page.query.now_ms, rows.iter()).is_empty();
+    let is_wanted = |state: State| state.is_something() && passes(&page.filters, &state);
+    let exists = is_visible && is_wanted(state(page.query, rows)?);
     Ok(exists.then(|| ScannedKey {
         sort: key_of(prefix).sort,
         state: State::Register(None),

@@ -50,7 +50,9 @@ impl Field<'_> {
             (Part::Estimate, RowLayout::Elements(_) | RowLayout::Items(_)) => {
                 Ok(Selection::Sample(sample(key.leaf_range(self.path, leaf))))
             }
-            (Part::Excerpt(_) | Part::Slice { .. }, _) => Err(failure::bad_request(&NO_EXCERPT)),
+            (Part::Excerpt(_) | Part::Slice { .. } | Part::Passing(_), _) => {
+                Err(failure::bad_request(&NO_EXCERPT))
+            }
             (Part::Element(_), RowLayout::One | RowLayout::Parts | RowLayout::Items(_)) => {
                 Err(failure::bad_request(&NO_ELEMENTS))
             }
@@ -72,7 +74,7 @@ impl Field<'_> {
         let key = &location.prefix;
         let depth = u8::try_from(self.path.names().len()).unwrap_or(u8::MAX);
         match part {
-            Part::Whole => Ok(Selection::Range(all(key.field_range(self.path)))),
+            Part::Whole | Part::Passing(_) => Ok(Selection::Range(all(key.field_range(self.path)))),
             Part::Page(page) | Part::Count(page) => {
                 page.check().map_err(|error| failure::of_limit(&error))?;
                 let range = self.page_of_fields(key, page)?;
@@ -222,7 +224,7 @@ fn sample(range: (Vec<u8>, Vec<u8>)) -> Range {
 }
 
 const NO_ELEMENTS: &str = "only a set has elements; nothing was read";
-const NO_EXCERPT: &str = "only a whole map has excerpts and slices; nothing was read";
+const NO_EXCERPT: &str = "only a whole map has excerpts, slices and filters; nothing was read";
 const BAD_CURSOR: &str = "the cursor does not belong to a page of fields; nothing was read: start \
                           again with the first page";
 

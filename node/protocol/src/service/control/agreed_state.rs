@@ -146,10 +146,8 @@ impl Control {
             format: state.gate.format,
             is_ring_paused: state.plan.transfers().is_paused,
             indexes: Some(
-                state
-                    .buckets
-                    .iter()
-                    .flat_map(BucketRecord::field_indexes)
+                (state.buckets.iter())
+                    .flat_map(|bucket| bucket.stored_indexes(state.gate))
                     .collect(),
             ),
             latest_buckets: (state.buckets.iter())

@@ -198,6 +198,10 @@ impl State {
         Ok(Change { event, delta })
     }
 
+    pub(crate) fn log(&self) -> &EventLog {
+        &self.log
+    }
+
     /// The clocks of this vnode and of the other owners.
     pub(super) fn clocks(&self) -> Clocks<'_> {
         Clocks {

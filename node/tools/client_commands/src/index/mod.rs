@@ -46,9 +46,7 @@ pub enum IndexCommand {
     /// index, or this client lacks the right `monitor`. A find needs only r owners of each
     /// partition, so it may succeed in any state.
     ///
-    /// The count of skipped values stops no find, and is approximate while owners differ. `unstored
-    /// defaults` means that maps lacked the field when the index was created: run `store_defaults`
-    /// in the program that writes them.
+    /// The count of skipped values stops no find, and is approximate while owners differ.
     List {
         /// Only the indexes of this bucket.
         bucket: Option<String>,
@@ -139,7 +137,9 @@ impl IndexCommand {
                 let (done, survey) = creation.run().await?;
                 report_change(client, &done, &what, output)?;
                 if done.is_new {
-                    omissions::notes(&survey).for_each(|note| output.note(note));
+                    if let Some(note) = omissions::note(&survey) {
+                        output.note(note);
+                    }
                     output.note(format_args!(
                         "the nodes build it in the background: see `starling index list {bucket}`"
                     ));

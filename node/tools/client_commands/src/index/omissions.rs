@@ -12,7 +12,8 @@ use views::text::{group_digits, quantity};
 pub(super) struct Omissions {
     /// About how many values the index skips.
     skipped: Option<u64>,
-    /// Whether documents lacked the field when the index was created, and still may.
+    /// Whether documents lacked the field when the index was created. Clients of 0.7.0 then refuse
+    /// the finds that would miss those documents.
     lacks_defaults: Option<bool>,
 }
 
@@ -42,26 +43,17 @@ impl Omissions {
 
     pub(super) fn describe(&self) -> String {
         let skipped = self.skipped.filter(|&count| count > 0);
-        let skipped = skipped.map(|count| quantity(count, "skipped value"));
-        let lacking = (self.lacks_defaults == Some(true)).then(|| "unstored defaults".to_owned());
-        Vec::from_iter(skipped.into_iter().chain(lacking)).join(", ")
+        skipped.map_or_else(String::new, |count| quantity(count, "skipped value"))
     }
 }
 
-/// Returns the notes about a new index.
-pub(super) fn notes(survey: &IndexSurvey) -> impl Iterator<Item = String> {
-    let skipped = survey.example.as_ref().map(|(key, misfit)| {
+/// Returns the note about a new index that skips values.
+pub(super) fn note(survey: &IndexSurvey) -> Option<String> {
+    survey.example.as_ref().map(|(key, misfit)| {
         format!(
             "the index skips values in {} of the {} that were read: the field of {key} {misfit}",
             group_digits(survey.skipped as u64),
             quantity(survey.documents as u64, "map"),
         )
-    });
-    let lacking = survey.lacking.as_ref().map(|key| {
-        format!(
-            "maps such as {key} lack the field, so no find returns them. A Rust program that \
-             finds by the default of the field must run `store_defaults` first"
-        )
-    });
-    skipped.into_iter().chain(lacking)
+    })
 }

@@ -229,6 +229,7 @@ pub(super) fn page() -> Page {
 
 pub(super) fn scan(kind: Kind) -> ScanRequest {
     ScanRequest {
+        filters: Vec::new(),
         bucket: kind.name().to_owned(),
         kind,
         partition: Key::from(KEY).partition,

@@ -60,6 +60,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
                 kind,
                 form: wire::EntryForm::State,
                 limit: 3,
+                filters: Vec::new(),
             }),
             Request::Scan(scan(kind)),
             Request::Inspect(InspectRequest {
@@ -267,6 +268,7 @@ fn index_requests() -> [Request; 8] {
         change,
     };
     let find = wire::FindRequest {
+        lacking: None,
         bucket: name(),
         field: index().field,
         condition: wire::Condition::equals(b"v".to_vec()),

@@ -9,10 +9,9 @@ use serde_bytes::ByteBuf;
 
 use super::super::content::content;
 use super::super::encode::{Field, Fields, field_at};
-use super::super::reading::read;
-use super::super::unstored::Unstored;
+use super::super::reading::{Reader, read, reader};
 use super::class::{Class, KNOWN, NO_TIME, TIMES, has};
-use super::probe::Probe;
+use super::probe::{Offer, Probe};
 use super::value::{SearchValue, unquoted};
 use crate::answers::MapState;
 use wire::{Edit, IndexDefinition, Kind, Mutation};
@@ -20,12 +19,12 @@ use wire::{Edit, IndexDefinition, Kind, Mutation};
 /// The type of a program's documents.
 #[derive(Clone, Copy)]
 pub(crate) struct DocumentType {
-    probe: NewProbe,
+    pub(super) probe: NewProbe,
     rewrite: Rewrite,
-    pub(crate) unstored: Unstored,
+    pub(super) read: Reader,
 }
 
-type NewProbe = for<'a> fn(&'a [ByteBuf], usize, Option<&'a str>) -> Probe<'a>;
+type NewProbe = for<'a> fn(&'a [ByteBuf], usize, Option<Offer<'a>>) -> Probe<'a>;
 /// Decodes a map, and encodes it again. Notes the names of its fields and their types.
 type Rewrite = fn(&MapState, &RefCell<Vec<&'static str>>) -> Option<Fields>;
 
@@ -54,7 +53,7 @@ impl DocumentType {
                 let (value, reading) = read::<T>(map).ok()?;
                 content(&value, Some(names)).ok().and(Some(reading.fields))
             },
-            unstored: Unstored::of::<T>(),
+            read: reader::<T>(),
         }
     }
 
@@ -66,6 +65,10 @@ impl DocumentType {
             ..
         } = (self.probe)(name, name.len(), None);
         problem.filter(|_| !is_unknown)
+    }
+
+    pub(crate) fn has_field(self, path: &[ByteBuf]) -> bool {
+        !(self.probe)(path, path.len(), None).is_unknown
     }
 
     /// Returns `None` for a member that no type declares. Fails if no index can hold the field.
@@ -117,17 +120,12 @@ impl FieldType<'_> {
         let names = RefCell::default();
         let rewrite = || (self.document.rewrite)(&self.document_with(json)?, &names);
         let fields = catch_unwind(AssertUnwindSafe(rewrite)).ok().flatten();
-        let has_quotes = self.shape.is_json && self.index.members().is_empty();
         let bytes = match fields
             .as_ref()
             .map(|it| field_at(it, self.index.field.names()))
         {
             // No document can be made up, so the field is taken to write the form that it reads.
-            None => Some(if has_quotes {
-                json.into()
-            } else {
-                unquoted(json)
-            }),
+            None => Some(self.form_of(json)),
             Some(Some(Field::Register(leaf))) => {
                 leaf.to_bytes().ok().and_then(|it| self.part_of(&it))
             }
@@ -146,7 +144,7 @@ impl FieldType<'_> {
             && matches!(read_as, Class::Text | Class::Number)
             && (fields.is_none() || names.take().windows(2).any(writes));
         Ok(bytes.map(|bytes| {
-            let text = if has_quotes {
+            let text = if self.has_quotes() {
                 unquoted(&bytes)
             } else {
                 bytes.clone()
@@ -157,6 +155,39 @@ impl FieldType<'_> {
                 is_hidden,
             }
         }))
+    }
+
+    /// Returns the stored form of a value that the field writes as it reads it.
+    pub(super) fn form_of(&self, json: &str) -> Vec<u8> {
+        match self.has_quotes() {
+            true => json.into(),
+            false => unquoted(json),
+        }
+    }
+
+    /// Returns what [`Self::stored`] would return if the field did not skip this value.
+    pub(super) fn unconverted(&self, json: &str) -> Stored {
+        Stored {
+            bytes: self.form_of(json),
+            text: unquoted(json),
+            is_hidden: self.has_with(),
+        }
+    }
+
+    /// Returns whether a value that a save leaves out is the default of a whole field. Under an
+    /// alias, a save leaves out every value.
+    pub(super) fn may_be_skipped(&self) -> bool {
+        self.index.members().is_empty() && !self.document.has_alias(self.shape.path)
+    }
+
+    /// Identifies the variant that has this name, if any has.
+    pub(super) fn variant_named(&self, name: &str) -> Option<u64> {
+        let (path, field) = (self.shape.path, self.index.field.names());
+        (self.document.probe)(path, field.len(), Some(Offer::Variant(name))).variant
+    }
+
+    fn has_quotes(&self) -> bool {
+        self.shape.is_json && self.index.members().is_empty()
     }
 
     pub(super) fn has_with(&self) -> bool {
@@ -181,7 +212,8 @@ impl FieldType<'_> {
     fn offer(&self, path: &[ByteBuf], json: &str) -> Result<(), String> {
         let field = self.index.field.names();
         let set = (self.shape.is_element && path == field).then(|| format!("[{json}]"));
-        let probe = (self.document.probe)(path, field.len(), set.as_deref().or(Some(json)));
+        let offer = Offer::Json(set.as_deref().unwrap_or(json));
+        let probe = (self.document.probe)(path, field.len(), Some(offer));
         probe.problem.map_or(Ok(()), Err)
     }
 
@@ -233,7 +265,7 @@ impl FieldType<'_> {
     }
 }
 
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 

@@ -3,23 +3,26 @@
 
 mod class;
 mod field_type;
+mod filter;
 mod naming;
 mod part;
 mod probe;
 mod value;
+mod view;
 
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 
+use serde::Serialize;
 use serde_bytes::ByteBuf;
 
 use super::mismatch::dotted;
 use part::Part;
-use value::unquoted;
+use value::{SearchValue, unquoted};
 use wire::{Condition, IndexDefinition};
 
 pub(crate) use field_type::DocumentType;
-pub(crate) use naming::{Naming, naming};
-pub(crate) use value::SearchValue;
+pub(crate) use filter::predicate;
+pub(crate) use view::{Defaults, FieldView};
 
 /// The condition on one part of an index, as the program has given it.
 #[derive(Debug, Clone)]
@@ -31,8 +34,47 @@ pub(crate) enum Criterion {
     Stored(Condition),
 }
 
+impl Criterion {
+    pub(crate) fn equal(value: &impl Serialize) -> Result<Self, String> {
+        let value = SearchValue::new(value).map_err(|mismatch| mismatch.to_string())?;
+        Ok(value.map_or(Self::Missing, Self::Equal))
+    }
+
+    pub(crate) fn range<V: Serialize>(range: &impl RangeBounds<V>) -> Result<Self, String> {
+        let encode = |bound: Bound<&V>| {
+            let (Bound::Included(value) | Bound::Excluded(value)) = bound else {
+                return Ok(Bound::Unbounded);
+            };
+            match Self::equal(value)? {
+                Self::Equal(value) => Ok(bound.map(|_| value)),
+                _ => Err("`None` cannot bound a range; use a value".to_owned()),
+            }
+        };
+        let (from, to) = (encode(range.start_bound())?, encode(range.end_bound())?);
+        Ok(Self::Range(from, to))
+    }
+
+    fn values(&self) -> Vec<&SearchValue> {
+        match self {
+            Self::Equal(value) => vec![value],
+            Self::Range(from, to) => [from, to]
+                .iter()
+                .filter_map(|it| value_of(it.as_ref()))
+                .collect(),
+            Self::Missing | Self::Stored(_) => Vec::new(),
+        }
+    }
+}
+
+fn value_of<T>(bound: Bound<T>) -> Option<T> {
+    match bound {
+        Bound::Included(value) | Bound::Excluded(value) => Some(value),
+        Bound::Unbounded => None,
+    }
+}
+
 /// The settings of a find that decide whether it is refused.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Settings {
     /// `None` for raw maps.
     pub(crate) document_type: Option<DocumentType>,
@@ -45,7 +87,8 @@ pub(crate) struct Settings {
 #[derive(Debug)]
 pub(crate) struct Selection {
     pub(crate) leading: Vec<Option<ByteBuf>>,
-    pub(crate) condition: Condition,
+    /// One condition, or one for each name of a variant, in the order of the find.
+    pub(crate) conditions: Vec<Condition>,
     /// The selection is exact only if no date behind these leading members has a year above 9999.
     pub(crate) needs_short_years: Option<Vec<Option<ByteBuf>>>,
 }
@@ -58,6 +101,7 @@ pub(crate) fn select(
     settings: Settings,
 ) -> Result<Selection, String> {
     let (mut values, mut rest, mut needs_short_years) = (Vec::new(), None, None);
+    let mut spellings = Vec::new();
     let parts = index.map_or(0, |index| index.members().len().max(1));
     for number in 0..parts.max(criteria.len()) {
         let mut criterion = criteria.get(number).cloned();
@@ -79,10 +123,12 @@ pub(crate) fn select(
                 field: field.transpose()?.flatten(),
                 settings,
                 needs_short_years: false,
+                spellings: Vec::new(),
             };
             let encoded = part.encode(criterion);
             criterion =
                 encoded.map_err(|problem| format!("field `{}` {problem}", dotted(&path)))?;
+            spellings.append(&mut part.spellings);
             if part.needs_short_years && number == values.len() {
                 needs_short_years = Some(values.clone());
             }
@@ -108,12 +154,19 @@ pub(crate) fn select(
             values.pop_if(|last| last.is_some())??.into_vec(),
         ))
     };
+    let mut conditions = vec![rest.or_else(last).unwrap_or(Condition::ANY)];
+    if !spellings.is_empty() {
+        conditions = spellings.into_iter().map(Condition::equals).collect();
+    }
+    if settings.is_descending {
+        conditions.reverse();
+    }
     Ok(Selection {
-        condition: rest.or_else(last).unwrap_or(Condition::ANY),
         leading: values,
+        conditions,
         needs_short_years,
     })
 }
 
-const ONE_CONDITION: &str = "only the last condition of a find can be a range or a prefix; filter \
-    the hits instead";
+const ONE_CONDITION: &str = "only the last condition of a find can be a range or a prefix; use \
+    `filter` for the others";

@@ -6,9 +6,9 @@ use std::ops::Bound;
 use serde_bytes::ByteBuf;
 
 use super::class::{Class, UUIDS, has, has_several_forms};
-use super::field_type::{FieldType, Stored};
+use super::field_type::{FieldType, Stored, quoted};
 use super::value::{SearchValue, unquoted};
-use super::{Criterion, Settings};
+use super::{Criterion, Settings, value_of};
 use wire::Condition;
 use wire::ValueOrder::{self, Numbers, Text, Times};
 
@@ -20,6 +20,8 @@ pub(super) struct Part<'a> {
     pub(super) settings: Settings,
     /// A year above 9999, which begins with `+`, would make the find wrong.
     pub(super) needs_short_years: bool,
+    /// The stored forms of the sought variant in their order, if the variant has several names.
+    pub(super) spellings: Vec<Vec<u8>>,
 }
 
 type Checked<T = ()> = Result<T, String>;
@@ -43,7 +45,11 @@ impl Part<'_> {
                 let is_required = self.is_member && field.is_some_and(FieldType::is_required);
                 return ensure(!is_required, NEVER_MISSING).map(|()| criterion);
             }
-            Some(Criterion::Equal(value)) => Condition::equals(self.equal(&value)?),
+            Some(Criterion::Equal(value)) => {
+                let stored = self.equal(&value)?;
+                self.spellings = self.spellings_of(&value)?;
+                Condition::equals(stored)
+            }
             Some(Criterion::Range(from, to)) => self.range(from.as_ref(), to.as_ref())?,
             Some(Criterion::Stored(stored)) => self.check_stored(&stored).map(|()| stored)?,
         };
@@ -124,6 +130,28 @@ impl Part<'_> {
         Ok(bytes)
     }
 
+    /// Returns the stored forms of a variant that has several names.
+    fn spellings_of(&self, value: &SearchValue) -> Checked<Vec<Vec<u8>>> {
+        let Some(field) = &self.field else {
+            return Ok(Vec::new());
+        };
+        let names = field.shape.variants.iter();
+        let tagged = value.json.trim_start_matches('{');
+        let Some(own) = names.clone().find(|name| tagged.starts_with(&quoted(name))) else {
+            return Ok(Vec::new());
+        };
+        let sought = field.variant_named(own);
+        ensure(field.variant_named(NO_VARIANT) != sought, OTHER_VARIANT)?;
+        let aliases = names.filter(|name| field.variant_named(name) == sought);
+        let respelled = aliases.map(|name| value.json.replacen(&quoted(own), &quoted(name), 1));
+        let mut spellings = Vec::from_iter(respelled.map(|json| field.form_of(&json)));
+        if spellings.len() == 1 {
+            return Ok(Vec::new());
+        }
+        spellings.sort();
+        ensure(!self.is_member, SEVERAL_NAMES).map(|()| spellings)
+    }
+
     fn range(&mut self, from: Bound<&SearchValue>, to: Bound<&SearchValue>) -> Checked<Condition> {
         let class = self.sorted_class()?;
         let encode = |bound: Bound<&SearchValue>| -> Checked<Bound<ByteBuf>> {
@@ -139,7 +167,8 @@ impl Part<'_> {
         };
         let condition = Condition::Range(encode(from)?, encode(to)?);
         let is_skipped = |json: &&str| {
-            condition.matches(self.order, &unquoted(json))
+            self.is_member
+                && condition.matches(self.order, &unquoted(json))
                 && (self.field.as_ref()).is_some_and(|field| matches!(field.stored(json), Ok(None)))
         };
         ensure(!["0", "\"\"", "false"].iter().any(is_skipped), SKIPPED)?;
@@ -228,7 +257,9 @@ impl Part<'_> {
             true => ONE_VALUE.to_owned(),
             false => format!("cannot hold {json} ({problem}); {OTHER_TYPE}"),
         })?;
-        let stored = stored.ok_or(SKIPPED)?;
+        // A skipped field reads as its default, and the documents that lack it are candidates.
+        let skipped = || field.may_be_skipped().then(|| field.unconverted(json));
+        let stored = stored.or_else(skipped).ok_or(SKIPPED)?;
         let instants = Times
             .compare(&text, &stored.text)
             .filter(|_| value.is_string);
@@ -249,13 +280,6 @@ fn ensure(holds: bool, problem: &str) -> Checked {
     holds.then_some(()).ok_or_else(|| problem.to_owned())
 }
 
-fn value_of<T>(bound: Bound<T>) -> Option<T> {
-    match bound {
-        Bound::Included(value) | Bound::Excluded(value) => Some(value),
-        Bound::Unbounded => None,
-    }
-}
-
 const REVERSE: &str = "core::cmp::Reverse<";
 const OTHER_TYPE: &str = "give a value in the form that the field stores, and the members of a \
     compound index in their order";
@@ -273,6 +297,11 @@ const CONVERTED: &str = "is converted by `serde(with)`, so the stored form of a 
     store the plain type, or search for the stored form with `raw().find`";
 const SKIPPED: &str = "is not stored under this name with a value that would match; remove \
     `skip_serializing_if`, or index the main name instead of an `alias`";
+const NO_VARIANT: &str = "\u{1}no variant has this name";
+const OTHER_VARIANT: &str = "reads every unknown name as this variant, because of `serde(other)`; \
+    test for this variant in Rust, or give each name an `alias` instead";
+const SEVERAL_NAMES: &str = "has this variant under several names, which a compound index keeps \
+    apart; `replace` the documents with the old name, and then remove the `alias`";
 const TEXT_AS_NUMBER: &str = "is a text in an index of numbers; search for a number, or create an \
     index of text";
 const DIGITS: &str = "has an index of text, where 100 comes before 9; create an index of numbers, \

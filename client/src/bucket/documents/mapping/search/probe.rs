@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use serde::de::value::BytesDeserializer;
+use serde::de::value::{BytesDeserializer, MapAccessDeserializer};
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_bytes::ByteBuf;
 
@@ -24,8 +24,7 @@ pub(super) struct Probe<'a> {
     /// The path of the field, followed by that of the member.
     pub(super) path: &'a [ByteBuf],
     field_length: usize,
-    /// JSON for the type at the end of the path.
-    offered: Option<&'a str>,
+    offered: Option<Offer<'a>>,
     /// Counts options and newtypes, so that a recursive type ends the probe.
     wrappers: u8,
     /// The next sequence holds the elements of a set.
@@ -42,14 +41,26 @@ pub(super) struct Probe<'a> {
     /// The name of the innermost type, which reads the stored value.
     pub(super) read_as: &'static str,
     pub(super) variants: Names,
+    /// Identifies the variant as which the enum has read the offered name.
+    pub(super) variant: Option<u64>,
+    /// The kind of a field that merges, and is no set.
+    pub(super) kind: Option<Kind>,
     /// The names of the last struct that was entered. Empty for a map.
     pub(super) names: Names,
     /// Identifies the field as which that struct has read its name.
-    pub(super) name_variant: u64,
+    pub(super) name_variant: Option<u64>,
     /// A struct on the path has no field of that name.
     pub(super) is_unknown: bool,
     /// Why no index can hold the field, or why the type does not read the offered value.
     pub(super) problem: Option<String>,
+}
+
+/// The input for the type at the end of the path.
+#[derive(Clone, Copy)]
+pub(super) enum Offer<'a> {
+    Json(&'a str),
+    /// The name of a variant, without any content.
+    Variant(&'a str),
 }
 
 type Probed<T> = Result<T, Mismatch>;
@@ -62,7 +73,7 @@ impl<'a> Probe<'a> {
     pub(super) fn run<T: DeserializeOwned>(
         path: &'a [ByteBuf],
         field_length: usize,
-        offered: Option<&'a str>,
+        offered: Option<Offer<'a>>,
     ) -> Self {
         let mut probe = Self::default();
         (probe.path, probe.field_length, probe.offered) = (path, field_length, offered);
@@ -112,7 +123,7 @@ impl<'a> Probe<'a> {
             return self.refuse(NOT_A_MAP);
         }
         if !self.is_json && self.depth == self.field_length {
-            return self.refuse("is a map; index one of its fields, or wrap it in `Whole<T>`");
+            return self.refuse("is a map; choose one of its fields, or wrap it in `Whole<T>`");
         }
         let Some(name) = self.path.get(self.depth) else {
             return self.composite();
@@ -123,7 +134,7 @@ impl<'a> Probe<'a> {
             Some(fields) if !fields.iter().any(|field| field.as_bytes() == &name[..]) => {
                 self.is_unknown = true;
                 let fields = fields.join("`, `");
-                self.refuse(&format!("is not in its struct; index one of `{fields}`"))
+                self.refuse(&format!("is not in its struct; choose one of `{fields}`"))
             }
             _ => visitor.visit_map(self),
         }
@@ -132,12 +143,12 @@ impl<'a> Probe<'a> {
     fn part<S: DeserializeSeed<'a>, T>(&mut self, seed: S) -> Probed<T> {
         self.declared = type_name::<S::Value>();
         match self.offered.filter(|_| self.depth == self.path.len()) {
-            Some(json) => {
+            Some(Offer::Json(json)) => {
                 self.problem = Some("its deserialiser panics".to_owned());
                 let read = seed.deserialize(&mut serde_json::Deserializer::from_str(json));
                 self.problem = read.err().map(|error| error.to_string());
             }
-            None => drop(seed.deserialize(&mut *self)),
+            Some(Offer::Variant(_)) | None => drop(seed.deserialize(&mut *self)),
         }
         end()
     }
@@ -167,8 +178,17 @@ impl<'de> Deserializer<'de> for &mut Probe<'de> {
     }
     leaves! { stop: deserialize_any() }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, names: Names, _: V) -> Probed<V::Value> {
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        names: Names,
+        visitor: V,
+    ) -> Probed<V::Value> {
         self.variants = names;
+        if let Some(Offer::Variant(name)) = self.offered {
+            let variant = NameOnly(name.as_bytes(), &mut self.variant);
+            return visitor.visit_enum(MapAccessDeserializer::new(variant));
+        }
         self.stop()
     }
 
@@ -186,7 +206,10 @@ impl<'de> Deserializer<'de> for &mut Probe<'de> {
         self.wrap()?;
         match kind_named(name).filter(|_| !self.is_json && !self.is_element) {
             Some(Kind::Set) => self.is_at_set = true,
-            Some(kind) => return self.refuse(&format!("is a {kind}; index a register or a set")),
+            Some(kind) => {
+                self.kind = Some(kind);
+                return self.refuse(&format!("is a {kind}; index a register or a set"));
+            }
             None => self.is_json |= name == WHOLE,
         }
         visitor.visit_newtype_struct(self)
@@ -219,12 +242,7 @@ impl<'de> MapAccess<'de> for Probe<'de> {
     type Error = Mismatch;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Probed<Option<K::Value>> {
-        let name = &self.path[self.depth - 1];
-        let key = seed.deserialize(BytesDeserializer::<Mismatch>::new(name))?;
-        let mut hasher = DefaultHasher::new();
-        discriminant(&key).hash(&mut hasher);
-        self.name_variant = hasher.finish();
-        Ok(Some(key))
+        NameOnly(&self.path[self.depth - 1], &mut self.name_variant).next_key_seed(seed)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Probed<V::Value> {
@@ -238,6 +256,25 @@ impl<'de> MapAccess<'de> for Probe<'de> {
         seed: V,
     ) -> Probed<Option<(K::Value, V::Value)>> {
         self.part(seed)
+    }
+}
+
+/// Offers a name. Derived code reads a name as a variant of a hidden enum, which is noted.
+struct NameOnly<'a>(&'a [u8], &'a mut Option<u64>);
+
+impl<'de> MapAccess<'de> for NameOnly<'_> {
+    type Error = Mismatch;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Probed<Option<K::Value>> {
+        let key = seed.deserialize(BytesDeserializer::<Mismatch>::new(self.0))?;
+        let mut hasher = DefaultHasher::new();
+        discriminant(&key).hash(&mut hasher);
+        *self.1 = Some(hasher.finish());
+        Ok(Some(key))
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, _: V) -> Probed<V::Value> {
+        end()
     }
 }
 

@@ -7,6 +7,7 @@
 //! A marker from before 0.7.0 lacks the skipped values. Its build reads its rows once more, while
 //! it serves finds.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use serde::{Deserialize, Serialize};
@@ -16,12 +17,14 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::skipped::{Skipped, is_skipped};
 use crate::base::bucket_index::BucketRows;
 use crate::base::field_index::FieldIndex;
-use crate::base::keys::{bucket_of, data_range, successor, token_of};
+use crate::base::keys::{KeyPrefix, bucket_of, data_range, successor, token_of};
 use crate::base::storage::{Budget, ReadAhead, Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
+use crdt::dots::DotSet;
 use ring::{QBits, VnodeId};
 
-/// The entries of a build are exactly those of the vnode's rows before [`Self::next_row`].
+/// The entries of a build are exactly those of the vnode's rows before [`Self::next_row`]. A list of
+/// lacking documents also follows the changes of all later rows.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Build {
     pub(super) index: FieldIndex,
@@ -30,24 +33,37 @@ pub(super) struct Build {
     /// The XOR of the hashes of all entries.
     pub(super) digest: u64,
     /// `None` once the build is complete.
-    next_row: Option<ByteBuf>,
+    pub(super) next_row: Option<ByteBuf>,
     /// The digest of the entries that the current sweep has passed. `None` if the sweep began
     /// before this build was loaded.
     #[serde(skip)]
     pub(super) swept_digest: Option<u64>,
     #[serde(skip)]
     pub(super) skipped: Skipped,
+    /// In a list of lacking documents: some of the keys whose entries wait for events to spread.
+    /// The sweep finds the others.
+    #[serde(skip)]
+    pub(super) awaited: BTreeMap<KeyPrefix, DotSet>,
+    /// The events that all owners had when none of those keys could be released.
+    #[serde(skip)]
+    pub(super) spread: DotSet,
+    /// In an unfinished list: the logged events that the build has yet to read.
+    #[serde(skip)]
+    pub(super) unread_events: Option<DotSet>,
 }
 
 impl Build {
     pub(super) fn new(index: FieldIndex, number: u64) -> Self {
         Self {
+            skipped: Skipped::of(&index),
             index,
             number,
             digest: 0,
             next_row: Some(ByteBuf::new()),
             swept_digest: None,
-            skipped: Skipped::default(),
+            awaited: BTreeMap::new(),
+            spread: DotSet::default(),
+            unread_events: None,
         }
     }
 
@@ -66,6 +82,18 @@ impl Build {
         marker.extend(wire::encode_own(&self.skipped));
         marker.extend(checksum(&key, &marker));
         stage.put(Table::Meta, key, marker);
+    }
+
+    /// Returns whether the value of an entry is from this build.
+    pub(super) fn has_written(&self, value: &[u8]) -> bool {
+        value.starts_with(&self.number.to_be_bytes())
+    }
+
+    /// Remembers that the entry of a key waits for events, if there is room for that.
+    pub(super) fn await_events(&mut self, key: KeyPrefix, events: &DotSet) {
+        if self.awaited.len() < MOST_AWAITED || self.awaited.contains_key(&key) {
+            self.awaited.insert(key, events.clone());
+        }
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -102,22 +130,28 @@ impl Build {
         })
     }
 
-    /// Adds an entry that the build lacks, or deletes an entry that it has. The current sweep has
-    /// passed all entries before `swept_to`.
+    /// Stores an entry with the bytes that follow the build number, or deletes the entry. The current
+    /// sweep has passed all entries before `swept_to`.
     pub(super) fn change_entry(
         &mut self,
         entry: Vec<u8>,
-        exists: bool,
+        (has_existed, rest): (bool, Option<&[u8]>),
         swept_to: &[u8],
         stage: &mut Stage<'_>,
     ) {
-        self.digest ^= xxh3_64(&entry);
-        if &entry[..] < swept_to {
-            self.toggle_swept(&entry);
+        if has_existed != rest.is_some() {
+            self.digest ^= xxh3_64(&entry);
+            if &entry[..] < swept_to {
+                self.toggle_swept(&entry);
+            }
         }
-        match exists {
-            true => stage.put(Table::Meta, entry, self.number.to_be_bytes().to_vec()),
-            false => stage.delete(Table::Meta, entry),
+        match rest {
+            Some(rest) => stage.put(
+                Table::Meta,
+                entry,
+                [&self.number.to_be_bytes(), rest].concat(),
+            ),
+            None => stage.delete(Table::Meta, entry),
         }
     }
 
@@ -150,39 +184,21 @@ impl Build {
         swept_to: &[u8],
         stage: &mut Stage<'_>,
     ) -> Result<(), SourceError> {
-        let Some(ReadAhead { keys, .. }) = self.upcoming(vnode, bits, 0) else {
-            return Ok(());
-        };
-        let bucket = self.index.id.bucket;
-        // The changes of this batch are indexed at its end, so the step reads the rows without
-        // them.
-        let rows = BucketRows {
-            source: stage.source(),
-            vnode,
-            bucket,
-        };
         let builds = !self.is_complete();
         let counts = self.upcoming_row() == self.skipped.next_row.as_ref();
         let (mut entries, mut skipped) = (Vec::new(), 0);
-        let last = rows.pass(
-            Table::Data,
-            &keys.start,
-            &keys.end,
-            budget,
-            &mut |row, stored| {
-                if bucket_of(row) == Some(bucket) {
-                    if builds {
-                        entries.extend(self.index.entries(row, Some(stored))?);
-                    }
-                    skipped += u64::from(is_skipped(&self.index, row, Some(stored)));
-                }
-                Ok(ControlFlow::Continue(()))
-            },
-        )?;
+        // The changes of this batch are indexed at its end, so the step reads the rows without
+        // them.
+        let next_row = self.pass(vnode, bits, budget, stage.source(), |row, stored| {
+            if builds {
+                entries.extend(self.index.entries(row, Some(stored))?);
+            }
+            skipped += u64::from(is_skipped(&self.index, row, Some(stored)));
+            Ok(())
+        })?;
         for entry in entries {
-            self.change_entry(entry, true, swept_to, stage);
+            self.change_entry(entry, (false, Some(&[])), swept_to, stage);
         }
-        let next_row = last.map(|last| ByteBuf::from(successor(&last)));
         if counts {
             self.skipped.count += skipped;
             self.skipped.next_row.clone_from(&next_row);
@@ -193,7 +209,43 @@ impl Build {
         self.save(vnode, stage);
         Ok(())
     }
+
+    /// Visits the next rows of the bucket. Returns the row at which to continue, if any.
+    pub(super) fn pass(
+        &self,
+        vnode: VnodeId,
+        bits: QBits,
+        budget: &mut Budget,
+        source: &dyn Source,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), SourceError>,
+    ) -> Result<Option<ByteBuf>, SourceError> {
+        let Some(ReadAhead { keys, .. }) = self.upcoming(vnode, bits, 0) else {
+            return Ok(None);
+        };
+        let bucket = self.index.id.bucket;
+        let rows = BucketRows {
+            source,
+            vnode,
+            bucket,
+        };
+        let last = rows.pass(
+            Table::Data,
+            &keys.start,
+            &keys.end,
+            budget,
+            &mut |row, stored| {
+                if bucket_of(row) == Some(bucket) {
+                    visit(row, stored)?;
+                }
+                Ok(ControlFlow::Continue(()))
+            },
+        )?;
+        Ok(last.map(|last| ByteBuf::from(successor(&last))))
+    }
 }
+
+/// Bounds the memory of one vnode's list while an owner is away.
+const MOST_AWAITED: usize = 256;
 
 fn checksum(key: &[u8], bytes: &[u8]) -> [u8; 8] {
     xxh3_64_with_seed(bytes, xxh3_64(key)).to_be_bytes()

@@ -10,12 +10,16 @@
 //! markers, and the sweep deletes the entries later.
 
 mod build;
+mod lacking;
+mod lacking_lists;
 mod skipped;
 mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use self::build::Build;
+use self::lacking::LackingList;
 use self::skipped::is_skipped;
 use self::sweep::Sweep;
 use super::Vnodes;
@@ -104,18 +108,15 @@ impl FieldIndexes {
         sums
     }
 
-    /// Stages the entries for the changed rows. Call this once, at the end of a batch.
-    pub(crate) fn update(&mut self, bits: QBits, stage: &mut Stage<'_>) {
-        if self.builds.is_empty() {
-            return;
-        }
+    /// Stages the entries for the changed rows.
+    fn update(&mut self, bits: QBits, stage: &mut Stage<'_>) {
         let mut changes = Vec::new();
         for (row, staged) in stage.changed_rows() {
             let Some((vnode, bucket)) = vnode_of(row, bits).zip(bucket_of(row)) else {
                 continue;
             };
-            let [first, last] = [0, u64::MAX].map(|hash| (vnode, IndexId { bucket, hash }));
-            for (&key, build) in self.builds.range(first..=last) {
+            let builds = self.builds.range(of_bucket(vnode, bucket));
+            for (&key, build) in builds.filter(|(_, build)| !build.index.is_lacking_list()) {
                 let (is_indexed, is_counted) = (build.has_indexed(row), build.has_counted(row));
                 if !is_indexed && !is_counted {
                     continue;
@@ -141,12 +142,9 @@ impl FieldIndexes {
             let count = build.skipped.count + u64::from(*is_skipped);
             build.skipped.count = count.saturating_sub((*was_skipped).into());
             for entry in old_entries.symmetric_difference(entries) {
-                build.change_entry(
-                    entry.clone(),
-                    entries.contains(entry),
-                    &self.sweep.position,
-                    stage,
-                );
+                let exists = entries.contains(entry);
+                let change = (!exists, exists.then_some(&[][..]));
+                build.change_entry(entry.clone(), change, &self.sweep.position, stage);
             }
             if before != after {
                 build.save(key.0, stage);
@@ -154,9 +152,15 @@ impl FieldIndexes {
         }
     }
 
+    /// Gives up a build. The indexes of a field end with its list of lacking documents, so only an
+    /// upgrade leaves a complete index with an incomplete list.
     fn abandon(&mut self, (vnode, index): BuildKey, stage: &mut Stage<'_>) {
-        self.builds.remove(&(vnode, index));
-        stage.delete(Table::Meta, index.marker_key(vnode));
+        let ends = |&(_, id): &BuildKey, build: &mut Build| {
+            id == index || build.index.id_of_lacking_list() == index
+        };
+        for ((_, id), _) in self.builds.extract_if(of_bucket(vnode, index.bucket), ends) {
+            stage.delete(Table::Meta, id.marker_key(vnode));
+        }
         self.review();
     }
 
@@ -166,7 +170,15 @@ impl FieldIndexes {
 }
 
 impl Vnodes {
-    /// Answers a find. Call this after [`FieldIndexes::update`], so that the entries include all
+    /// Stages the entries for the changed rows. Call this once, at the end of a batch.
+    pub(crate) fn update_field_indexes(&mut self, stage: &mut Stage<'_>) {
+        if !self.field_indexes.builds.is_empty() {
+            self.field_indexes.update(self.topology.bits(), stage);
+            self.update_lacking_lists(stage);
+        }
+    }
+
+    /// Answers a find. Call this after [`Self::update_field_indexes`], so that the entries include all
     /// writes that the vnodes have.
     pub(crate) fn search(
         &mut self,
@@ -192,8 +204,16 @@ impl Vnodes {
                 let build = self.field_indexes.builds.get(&(id, search.index));
                 page.has_skipped |= build.is_some_and(|build| build.skipped.count > 0);
                 page.partitions.extend([id.partition.0]);
+                let is_complete = |list| self.field_indexes.is_complete((id, list));
+                page.omits_lacking |= search.lacking.iter().any(|it| !is_complete(it.list));
             }
         }
+        // Only an owner that counts can say that a key is empty.
+        let term = search.lacking.as_ref().map_or(0, |it| it.term.len());
+        let vnode_at = |position: &[u8]| vnode_of(position.get(term..)?, self.topology.bits());
+        let counts = |id: VnodeId| page.partitions.contains(id.partition.0);
+        (page.emptied).retain(|position| vnode_at(position).is_some_and(counts));
+        page.format = self.conditions.policies.format;
         Ok(page)
     }
 
@@ -220,6 +240,7 @@ impl Vnodes {
             }
             has_more = self.takes_growth() && self.continue_builds(declared, rows, batch)?;
         }
+        has_more |= self.release_lacking(rows, batch)?;
         match self.sweep_entries(rows, batch) {
             Ok(has_deleted) => has_more |= has_deleted,
             Err(error) => self.read_error = Some(error.to_string()),
@@ -253,11 +274,24 @@ impl Vnodes {
         let mut budget = Budget::step(rows);
         for &(vnode, index) in &unfinished {
             let FieldIndexes { builds, sweep, .. } = &mut self.field_indexes;
+            let list = builds.get(&(vnode, index.id_of_lacking_list()));
+            if !index.is_lacking_list() && list.is_some_and(|list| !list.is_complete()) {
+                continue;
+            }
             let build = builds.entry((vnode, index.id)).or_insert_with(|| {
                 sweep.request();
                 Build::new(index.clone(), self.random.u64(..))
             });
-            let stepped = build.step(vnode, bits, &mut budget, &sweep.position, &mut batch.stage);
+            let (swept_to, stage) = (&sweep.position[..], &mut batch.stage);
+            let stepped = match self.slots.get(&vnode).filter(|_| index.is_lacking_list()) {
+                Some(vnode) => LackingList {
+                    build,
+                    vnode,
+                    swept_to,
+                }
+                .step(bits, &mut budget, stage),
+                None => build.step(vnode, bits, &mut budget, swept_to, stage),
+            };
             batch.read_ahead.extend(build.upcoming(vnode, bits, rows));
             if self.checked(vnode, stepped)?.is_ok() && budget.is_spent() {
                 return Ok(true);
@@ -265,6 +299,11 @@ impl Vnodes {
         }
         Ok(unfinished.len() == VNODES_PER_STEP)
     }
+}
+
+fn of_bucket(vnode: VnodeId, bucket: BucketId) -> RangeInclusive<BuildKey> {
+    let [first, last] = [0, u64::MAX].map(|hash| (vnode, IndexId { bucket, hash }));
+    first..=last
 }
 
 fn counts_for_reads(vnode: &Vnode) -> bool {

@@ -26,6 +26,14 @@ impl Default for Skipped {
 }
 
 impl Skipped {
+    /// Begins the count of a new build. A list of lacking documents has nothing to count.
+    pub(super) fn of(index: &FieldIndex) -> Self {
+        Self {
+            count: 0,
+            next_row: (!index.is_lacking_list()).then(ByteBuf::new),
+        }
+    }
+
     /// Returns whether the count must follow the changes of a row.
     pub(super) fn has_passed(&self, row: &[u8]) -> bool {
         self.next_row.as_ref().is_none_or(|next| row < &next[..])

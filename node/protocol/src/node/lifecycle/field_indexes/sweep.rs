@@ -1,11 +1,14 @@
 //! The sweep passes over all index entries. It deletes those of abandoned builds, and compares the
 //! others with the digests of their builds. So a single missing or damaged entry is noticed without
-//! reading any row.
+//! reading any row. The sweep also ends the waits that a list of lacking documents has forgotten.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::base::field_index::{all_entries, decode_entry};
-use crate::base::keys::vnode_of;
+use super::BuildKey;
+use super::lacking::{Outdated, Rows};
+use crate::base::field_index::{LackingEntry, all_entries, decode_entry};
+use crate::base::keys::{KeyPrefix, vnode_of};
 use crate::base::storage::{ReadAhead, Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
@@ -66,17 +69,23 @@ impl Vnodes {
             .stage
             .step(Table::Meta, &indexes.sweep.position, &end, entries)?;
         let mut has_deleted = false;
-        for (entry, number) in &*step.entries {
-            if !self.pass_entry(entry, number, &batch.stage) {
+        let mut waiting = BTreeMap::new();
+        for (entry, value) in &*step.entries {
+            if !self.pass_entry(entry, value, &mut waiting, &batch.stage) {
                 batch.stage.delete(Table::Meta, entry.clone());
                 has_deleted = true;
             }
         }
         let sweep = &mut self.field_indexes.sweep;
-        sweep.position = step.next.unwrap_or_default();
-        if sweep.position.is_empty() {
+        // At the end, too, the sweep must count the changes of these entries as changes behind it.
+        sweep.position = step.next.clone().unwrap_or_else(|| end.clone());
+        let updated = (waiting.into_iter())
+            .try_for_each(|(id, keys)| self.update_list(id, keys, Rows::Stored, &mut batch.stage));
+        let sweep = &mut self.field_indexes.sweep;
+        if step.next.is_none() {
+            sweep.position.clear();
             self.end_sweep(batch);
-            return Ok(false);
+            return updated.map(|()| false);
         }
         sweep.next_step = if has_deleted {
             now
@@ -89,14 +98,21 @@ impl Vnodes {
             entries,
             reverse: false,
         });
-        Ok(has_deleted)
+        updated.map(|()| has_deleted)
     }
 
-    /// Counts an entry for its build. Returns whether the entry stays.
-    fn pass_entry(&mut self, entry: &[u8], number: &[u8], stage: &Stage<'_>) -> bool {
+    /// Counts an entry for its build. Returns whether the entry stays. Adds its key to `waiting`
+    /// if the entry awaits events, and its list does not know that.
+    fn pass_entry(
+        &mut self,
+        entry: &[u8],
+        value: &[u8],
+        waiting: &mut BTreeMap<BuildKey, Outdated>,
+        stage: &Stage<'_>,
+    ) -> bool {
         let key = decode_entry(entry)
-            .and_then(|(index, row)| Some((vnode_of(row, self.topology.bits())?, index)));
-        let Some((vnode, index)) = key else {
+            .and_then(|(index, row)| Some((vnode_of(row, self.topology.bits())?, index, row)));
+        let Some((vnode, index, row)) = key else {
             return false;
         };
         if !self.topology.shard().has(vnode) {
@@ -107,10 +123,17 @@ impl Vnodes {
             return !matches!(stage.get(Table::Meta, &index.marker_key(vnode)), Ok(None));
         }
         let build = self.field_indexes.builds.get_mut(&(vnode, index));
-        let Some(build) = build.filter(|build| build.number.to_be_bytes() == number) else {
+        let Some(build) = build.filter(|build| build.has_written(value)) else {
             return false;
         };
         build.toggle_swept(entry);
+        if LackingEntry::decode(value).is_some_and(|it| !it.awaited.is_empty())
+            && let Some(key) = KeyPrefix::at_start_of(row)
+            && !build.awaited.contains_key(&key)
+        {
+            let keys = waiting.entry((vnode, index)).or_default();
+            keys.insert(key, Vec::new());
+        }
         true
     }
 

@@ -20,6 +20,7 @@ use wire::{
 
 fn scan(bucket: &str, limit: u32) -> Request {
     Request::Scan(ScanRequest {
+        filters: Vec::new(),
         bucket: bucket.to_owned(),
         kind: bucket.parse::<Kind>().unwrap(),
         partition: ByteBuf::from("ada"),

@@ -1,11 +1,12 @@
 //! The secondary indexes that a bucket declares.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{BucketError, BucketRecord};
 use crate::base::field_index::FieldIndex;
+use common::gate::Gate;
 use wire::{
     BucketChange, FieldPath, Index, IndexDefinition, IndexedValue, Kind, MAX_BUCKET_INDEXES,
     MAX_INDEX_MEMBERS, MAX_INDEX_PATH, MAX_INDEXES,
@@ -20,7 +21,8 @@ pub(super) struct DeclaredIndexes {
     /// Format 8 has added these.
     #[serde(default)]
     others: Vec<IndexDefinition>,
-    /// The names of the indexes whose field some documents lack. Format 9 has added these.
+    /// The names of the indexes whose field some documents lacked at first. Clients of 0.7.0 need
+    /// these, and so do all finds until an upgrade has listed such documents.
     #[serde(default)]
     lacking_defaults: BTreeSet<FieldPath>,
 }
@@ -55,6 +57,16 @@ impl BucketRecord {
     pub fn field_indexes(&self) -> impl Iterator<Item = FieldIndex> {
         self.index_definitions()
             .map(|index| FieldIndex::new(self.storage_id(), self.n, index))
+    }
+
+    /// Returns all that vnodes build: behind the gate the lists of lacking documents, and then the
+    /// indexes.
+    pub(crate) fn stored_indexes(&self, gate: Gate) -> impl Iterator<Item = FieldIndex> {
+        let indexes = self.field_indexes();
+        let lists = indexes.filter(|_| gate.format >= Gate::LACKING);
+        let lists =
+            BTreeMap::from_iter(lists.map(|it| (it.id_of_lacking_list(), it.lacking_list())));
+        lists.into_values().chain(self.field_indexes())
     }
 
     pub(crate) fn index_count(&self) -> usize {
