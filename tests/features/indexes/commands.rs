@@ -29,6 +29,9 @@ async fn commands_create_search_list_and_drop_indexes() -> anyhow::Result<()> {
         ("find users home.city --from 9 --to 100", 1, "--as-text"),
         ("find users home.city --from 10 --as-text", 0, "Parma"),
         ("find users age 36 --from 3", 64, "--from"),
+        ("find users age --filter 'age = 3'", 64, "spaces"),
+        ("keys users --filter 'age<10'", 0, "bob"),
+        ("scan users ada --filter home.city=London", 0, "London"),
         ("find users age --cursor nonsense", 1, "cursor"),
         ("index create users visits --numbers", 0, ""),
         ("map update users ada 'incr visits 3'", 0, ""),
@@ -82,6 +85,8 @@ async fn check_conditions(cluster: &Cluster) -> anyhow::Result<()> {
         ("age --to 100 --descending", "ada bob"),
         ("age --from 9 --to 100 -r 3", "bob ada"),
         ("age --from -5 --to 10", "bob"),
+        ("age --filter home.city^=Par --filter 'age>=10'", "eve"),
+        ("age --filter '!home.city'", ""),
     ] {
         let hits = found(cluster, &format!("users {condition}")).await?;
         ensure!(hits == keys, "{condition}: {hits}");

@@ -48,11 +48,24 @@ async fn an_index_finds_values_ranges_and_prefixes_until_it_is_dropped() -> anyh
         ("age&from=10&r=1", json!(["ada", "cy"])),
         ("age", json!(["bob", "ada", "cy"])),
         ("age&to=100&descending=true", json!(["ada", "bob"])),
+        ("age&filter=address.city=Paris", json!(["ada"])),
+        ("age&filter=[%22age%3E9%22,%22!x%22]", json!(["ada", "cy"])),
     ] {
         let pages = pages(&api, &format!("field={query}&limit=1")).await?;
         ensure!(keys_in(&pages, "entries") == keys, "{query}: {pages:?}");
         ensure!(pages.iter().all(|page| page["entries"][1].is_null()));
     }
+
+    for search in ["", "&field=age"] {
+        let page = browse(&api, &format!("keys?bucket=b{search}&filter=age%3C10")).await?;
+        ensure!(
+            page.contains("key=bob") && !page.contains("key=ada"),
+            "{page}"
+        );
+    }
+    let young = [api.get("b/keys?filter=age%3C10").await?];
+    ensure!(keys_in(&young, "keys") == json!(["bob"]), "{young:?}");
+    api.send("GET b/keys?filter=age", &[], "", 400).await?;
 
     let background = [("starling-priority", "background")];
     let found = api

@@ -12,6 +12,7 @@ pub mod bytes;
 pub mod clock;
 pub mod column;
 pub mod fan_out;
+pub mod filters;
 pub mod generation;
 pub mod index_path;
 pub mod members;

@@ -4,22 +4,21 @@ use std::ops::Bound;
 
 use axum::Json;
 use axum::extract::{Extension, Path, Query, State};
-use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use utoipa::{IntoParams, ToSchema};
 
 use super::BucketPath;
-use super::pages::{LISTING_TIME, PAGE_BYTES, limit};
+use super::pages::{PAGE_BYTES, fill_page, filters, limit};
 use super::priority::client_of;
-use super::read::{Entry, READS_AT_ONCE};
+use super::read::Entry;
 use super::records::{self, Record};
 use crate::forms::Encoding;
 use crate::problem::Problem;
 use crate::state::Shared;
 use listener::Account;
 use starling::wire::Condition;
-use starling::{Bucket, ErrorKind, Find, Found, Key};
+use starling::{Bucket, Find, Found, Key};
 use views::bytes::JsonBytes;
 use views::members::Members;
 use views::record::RecordForm;
@@ -45,6 +44,9 @@ pub(crate) struct FindOptions {
     /// The only partition key to search. Equal values then come in the order of their sort keys.
     /// Anything but equality needs an index with `within_partition_key`.
     pub(crate) within: Option<String>,
+    /// A test that each document must pass, such as `city=Paris`, `name^=Pre`, `age>=18` or
+    /// `!rider`, or a JSON array of several.
+    pub(crate) filter: Option<String>,
     /// Whether `from` and `to` compare as text although they are numbers, as for postal codes.
     pub(crate) as_text: Option<bool>,
     /// The encoding of `value`, `prefix`, `from`, `to` and `within`.
@@ -149,39 +151,15 @@ impl FindOptions {
         bucket: &Bucket,
         mut add: impl FnMut(Key, Hit) -> bool,
     ) -> Result<Option<String>, Problem> {
-        let limit = limit(self.limit)?;
-        // The client keeps this many documents in memory, whatever their size.
-        let at_once = u32::try_from(limit.min(READS_AT_ONCE)).unwrap_or(1);
-        let mut hits = self.find(bucket)?.page_size(at_once);
-        let start = hits.cursor();
-        let fill = async {
-            for _ in 0..limit {
-                let has_room = match hits.try_next().await {
-                    Ok(Some(hit)) => add(hit.key, Ok(hit.read)),
-                    Ok(None) => break,
-                    Err(error) => match error.key().cloned() {
-                        Some(key) => add(key, Err(error.into())),
-                        None => return Err(error),
-                    },
-                };
-                if !has_room {
-                    break;
-                }
-            }
-            Ok(())
-        };
-        // A long run of candidates that do not match, such as expired documents, ends a page early.
-        match tokio::time::timeout(LISTING_TIME, fill).await {
-            Ok(Err(error)) if error.kind() != ErrorKind::Timeout || hits.cursor() == start => {
-                Err(error.into())
-            }
-            Err(_) if hits.cursor() == start => Err(Problem::new(
-                StatusCode::GATEWAY_TIMEOUT,
-                "timeout",
-                NO_PROGRESS,
-            )),
-            Ok(_) | Err(_) => Ok(hits.cursor()),
-        }
+        let hits = self.find(bucket)?.limit(limit(self.limit)?);
+        fill_page(hits, |hit| match hit {
+            Ok(hit) => Ok(add(hit.key, Ok(hit.read))),
+            Err(error) => match error.key().cloned() {
+                Some(key) => Ok(add(key, Err(error.into()))),
+                None => Err(error),
+            },
+        })
+        .await
     }
 
     pub(crate) fn find(&self, bucket: &Bucket) -> Result<Find<Found<starling::State>>, Problem> {
@@ -201,6 +179,7 @@ impl FindOptions {
         };
         let mut find = (members.iter().fold(find, Find::eq))
             .matching(self.condition()?)
+            .passing(filters(self.filter.as_deref())?)
             .resume(self.cursor.as_deref().unwrap_or_default());
         if self.as_text == Some(true) {
             find = find.as_text();
@@ -277,6 +256,3 @@ fn push_measured<T: Serialize>(items: &mut Vec<T>, item: T) -> usize {
     items.push(item);
     bytes
 }
-
-const NO_PROGRESS: &str = "the find made no progress for 10 seconds; this page was not read: see \
-                           `starling status` for index builds and slow nodes, and try again";

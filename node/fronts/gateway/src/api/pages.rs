@@ -16,8 +16,10 @@ use super::{BucketPath, KeyPath};
 use crate::forms::{Contents, Encoding, Field, Item, KeyName, Scope};
 use crate::problem::Problem;
 use crate::state::Shared;
-use starling::{Key, Keys, Kind, Scan};
+use starling::wire::Filter;
+use starling::{Error, ErrorKind, Key, Keys, Kind, Pager, Scan, Source};
 use views::bytes::JsonBytes;
+use views::filters::Filters;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -28,6 +30,9 @@ pub(super) struct ListOptions {
     /// The page ends soon after so many keys; 100 by default.
     #[param(minimum = 1, maximum = 1_000)]
     limit: Option<u16>,
+    /// A test that each map must pass, such as `city=Paris`, `name^=Pre`, `age>=18` or `!rider`, or
+    /// a JSON array of several.
+    filter: Option<String>,
     scope: Option<Scope>,
 }
 
@@ -45,6 +50,9 @@ pub(super) struct ScanOptions {
     /// The first one to exclude.
     to: Option<String>,
     reverse: Option<bool>,
+    /// For `scan`: a test that each map must pass, such as `city=Paris`, `name^=Pre`, `age>=18` or
+    /// `!rider`, or a JSON array of several.
+    filter: Option<String>,
     /// `next` of the page before, which had the same other parameters.
     cursor: Option<String>,
     /// The most that the page may have; 100 by default.
@@ -64,7 +72,7 @@ pub(super) struct KeyPage {
     next: Option<String>,
 }
 
-/// Some keys, in the order of their sort keys.
+/// Some keys, in the order of their sort keys. A page may be empty without being the last.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct ScanPage {
     entries: Vec<Entry>,
@@ -93,6 +101,7 @@ pub(super) async fn get_keys(
     Query(options): Query<ListOptions>,
 ) -> Result<Json<KeyPage>, Problem> {
     let all = client_of(&gateway).bucket(path.bucket).keys();
+    let all = all.passing(filters(options.filter.as_deref())?);
     let all = options
         .scope
         .into_iter()
@@ -111,22 +120,41 @@ pub(crate) async fn list_keys(
     cursor: Option<&str>,
     limit: usize,
 ) -> Result<(Vec<Key>, Option<String>), Problem> {
-    let mut listing = cursor
-        .into_iter()
-        .fold(all, |keys, cursor| keys.resume(cursor));
+    let listing = all.resume(cursor.unwrap_or_default()).limit(limit);
     let mut keys = Vec::new();
+    let next = fill_page(listing, |key| key.map(|key| keys.push(key)).map(|()| true)).await?;
+    Ok((keys, next))
+}
+
+/// Passes entries to `add`, which returns whether the page has room for more. Returns the cursor of
+/// the next page. A long run of keys that fail a filter, or have expired, ends a page early.
+pub(super) async fn fill_page<S: Source>(
+    mut pager: Pager<S>,
+    mut add: impl FnMut(Result<S::Item, Error>) -> Result<bool, Error>,
+) -> Result<Option<String>, Problem> {
+    let start = pager.cursor();
     let fill = async {
-        while keys.len() < limit
-            && let Some(key) = listing.try_next().await?
-        {
-            keys.push(key);
-        }
-        Ok::<_, Problem>(())
+        while let Some(entry) = pager.try_next().await.transpose()
+            && add(entry)?
+        {}
+        Ok::<_, Error>(())
     };
-    tokio::time::timeout(LISTING_TIME, fill)
-        .await
-        .unwrap_or(Ok(()))?;
-    Ok((keys, listing.cursor()))
+    match tokio::time::timeout(LISTING_TIME, fill).await {
+        Ok(Err(error)) if error.kind() != ErrorKind::Timeout || pager.cursor() == start => {
+            Err(error.into())
+        }
+        Err(_) if pager.cursor() == start => Err(Problem::new(
+            StatusCode::GATEWAY_TIMEOUT,
+            "timeout",
+            NO_PROGRESS,
+        )),
+        Ok(_) | Err(_) => Ok(pager.cursor()),
+    }
+}
+
+pub(crate) fn filters(text: Option<&str>) -> Result<Vec<Filter>, Problem> {
+    let filters = text.map(str::parse::<Filters>).transpose();
+    Ok(filters.map_err(Problem::bad_request)?.unwrap_or_default().0)
 }
 
 /// Reads the keys with one partition key.
@@ -258,17 +286,16 @@ impl ScanOptions {
             .cursor
             .iter()
             .fold(scan, |scan, cursor| scan.resume(cursor));
-        let mut page = Vec::new();
-        let mut bytes = 0;
-        while page.len() < limit
-            && bytes < PAGE_BYTES
-            && let Some(next) = scan.try_next().await?
-        {
-            let next = convert(next);
-            bytes += serde_json::to_vec(&next).map_or(0, |json| json.len());
-            page.push(next);
-        }
-        Ok((page, scan.cursor()))
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        let scan = scan.passing(filters(self.filter.as_deref())?);
+        let next = fill_page(scan, |entry| {
+            let entry = convert(entry?);
+            bytes += serde_json::to_vec(&entry).map_or(0, |json| json.len());
+            page.push(entry);
+            Ok(page.len() < limit && bytes < PAGE_BYTES)
+        });
+        let next = next.await?;
+        Ok((page, next))
     }
 }
 
@@ -281,4 +308,6 @@ pub(super) fn limit(asked: Option<u16>) -> Result<usize, Problem> {
 
 pub(super) const PAGE_BYTES: usize = 4 << 20;
 /// Longer than a request may take by default, so that an outage is an error and no empty page.
-pub(super) const LISTING_TIME: Duration = Duration::from_secs(10);
+const LISTING_TIME: Duration = Duration::from_secs(10);
+const NO_PROGRESS: &str = "the page made no progress for 10 seconds, and was not read: see \
+                           `starling status` for index builds and slow nodes, and try again";

@@ -493,5 +493,5 @@ fn tag_and_ttl(
     AppendHeaders(tag.into_iter().chain(ttl).collect())
 }
 
-pub(super) const READS_AT_ONCE: usize = 16;
+const READS_AT_ONCE: usize = 16;
 const MAX_ANSWER: usize = 16 << 20;

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
-use serde_bytes::ByteBuf;
 
 use super::address::encoding_field;
-use super::keys::{Choice, PAGE};
+use super::keys::{Choice, PAGE, filter_field};
 use super::layout::{failure, prose};
 use super::names::{key_link, name, next_page};
 use crate::api::FindOptions;
@@ -57,6 +56,7 @@ pub(super) fn form(indexes: &[IndexDefinition], search: &Choice) -> Markup {
             label { "Or from" input name="from" size="12" value=(search.from); }
             label { "To (excluded)" input name="to" size="12" value=(search.to); }
             label { "Within partition key" input name="within" size="12" value=(search.within); }
+            (filter_field(&search.filter))
             (encoding_field(search.encoding))
             label.option {
                 input type="checkbox" name="as_text" value="true" checked[search.as_text];
@@ -155,6 +155,7 @@ fn options(search: &Choice) -> FindOptions {
         from: filled(&search.from),
         to: filled(&search.to),
         within: filled(&search.within),
+        filter: filled(&search.filter),
         as_text: Some(search.as_text),
         descending: Some(search.descending),
         encoding: search.encoding,
@@ -175,14 +176,7 @@ async fn count(bucket: &Bucket, options: FindOptions) -> Result<u64, Problem> {
 
 /// Shows the indexed value of a hit. Of a set, it shows only the elements that match.
 fn matched(index: &IndexDefinition, condition: &Condition, document: &State) -> Markup {
-    let mut values = Vec::new();
-    for state in states_at(document, index.field.names()) {
-        match state {
-            State::Register(value) => values.extend(value),
-            State::Set(elements) => values.extend(elements),
-            _ => {}
-        }
-    }
+    let mut values = document.values_at(index.field.names());
     values.retain(|value| index.term(value).is_some());
     if let ([], Some(order)) = (index.members(), index.order_of(0)) {
         values.retain(|value| condition.matches(order, value));
@@ -205,19 +199,6 @@ fn matched(index: &IndexDefinition, condition: &Condition, document: &State) -> 
         @if values.len() > MAX_ELEMENTS {
             span.muted { "and " (values.len() - MAX_ELEMENTS) " more" }
         }
-    }
-}
-
-/// Returns the fields at a path. A name can have one field of each kind.
-fn states_at<'a>(state: &'a State, path: &[ByteBuf]) -> Vec<&'a State> {
-    match (state, path) {
-        (_, []) => vec![state],
-        (State::Map(fields), [first, rest @ ..]) => {
-            let fields = fields.iter().filter(|field| field.name == *first);
-            let states = fields.flat_map(|field| states_at(&field.state, rest));
-            states.collect()
-        }
-        _ => Vec::new(),
     }
 }
 

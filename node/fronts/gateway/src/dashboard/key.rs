@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::address::link;
 use super::contents::Extent;
-use super::keys::sort_keys;
+use super::keys::{Choice, sort_keys};
 use super::layout::{badge, failure, prose};
 use super::names::{key_name, name};
 use super::ring::Place;
@@ -40,7 +40,7 @@ pub(super) async fn show(
     let r = answering.min(bucket.r).max(1);
     let below = async {
         match key.sort.is_empty() && !bucket.is_strong() {
-            true => sort_keys(gateway, bucket, key, "", r).await,
+            true => sort_keys(gateway, bucket, key, &Choice::default(), r).await,
             false => Ok(None),
         }
     };

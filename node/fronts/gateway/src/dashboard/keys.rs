@@ -14,12 +14,13 @@ use super::contents::Extent;
 use super::layout::{self, failure, prose};
 use super::names::{key_list, name};
 use super::{find, key};
-use crate::api::list_keys;
+use crate::api::{filters, list_keys};
 use crate::forms::Encoding;
 use crate::problem::Problem;
 use crate::rights::{Asker, check_bucket};
 use crate::state::{Gateway, Shared};
 use listener::{Access, User};
+use starling::wire::Filter;
 use starling::{BucketProperties, Key, Kind};
 use views::bucket::BucketView;
 use views::bytes::hex;
@@ -46,6 +47,8 @@ pub(super) struct Choice {
     pub(super) from: String,
     pub(super) to: String,
     pub(super) within: String,
+    /// Applies to a search, a listing and sort keys.
+    pub(super) filter: String,
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) as_text: bool,
     #[serde(skip_serializing_if = "Not::not")]
@@ -94,6 +97,10 @@ impl Choice {
         })
     }
 
+    fn filters(&self) -> Result<Vec<Filter>, Problem> {
+        filters(Some(self.filter.as_str()).filter(|text| !text.is_empty()))
+    }
+
     fn key(&self) -> Result<Key, Problem> {
         let encoding = self.encoding.unwrap_or_default();
         encoding.key(&self.key, Some(&self.sort))
@@ -113,7 +120,9 @@ impl Choice {
             _ => (Subject::Key, &["key", "sort", "whole"], "with `key`"),
         };
         let has_pages = !matches!(subject, Subject::Buckets | Subject::Key);
-        match names.find(|&name| !(known.contains(&name) || has_pages && name == "cursor")) {
+        match names.find(|&name| {
+            !(known.contains(&name) || has_pages && ["cursor", "filter"].contains(&name))
+        }) {
             Some(name) => Err(wrong_address(&format!("`{name}` has no effect {words}"))),
             None => Ok(subject),
         }
@@ -152,6 +161,7 @@ pub(super) async fn page(
             label { "Bucket" select name="bucket" { (bucket_options(buckets, &typed.bucket)) } }
             label.grow { "Key" input name="key" value=(typed.key) placeholder="All keys"; }
             label { "Sort key" input name="sort" value=(typed.sort); }
+            (filter_field(&typed.filter))
             (encoding_field(typed.encoding))
             button.primary { "Show" }
             button #find name="find" value="true" { "Find by prefix" }
@@ -187,7 +197,7 @@ async fn in_bucket(
             if bucket.is_strong() {
                 return Err(Problem::bad_request(UNORDERED));
             }
-            match sort_keys(gateway, &bucket, &key, &choice.cursor, bucket.r).await? {
+            match sort_keys(gateway, &bucket, &key, choice, bucket.r).await? {
                 Some(list) => list,
                 None => html! { section.card { "No sort keys were found. " (NEEDS_KEY) } },
             }
@@ -240,8 +250,8 @@ async fn listing(gateway: &Gateway, choice: &Choice) -> Result<Markup, Problem> 
     }
     let bucket = &choice.bucket;
     let cursor = Some(choice.cursor.as_str()).filter(|cursor| !cursor.is_empty());
-    let (mut keys, cursor) =
-        list_keys(gateway.client.bucket(bucket).keys(), cursor, PAGE.into()).await?;
+    let all = gateway.client.bucket(bucket).keys();
+    let (mut keys, cursor) = list_keys(all.passing(choice.filters()?), cursor, PAGE.into()).await?;
     keys.sort();
     let more = choice.resumed(cursor);
     Ok(html! {
@@ -255,26 +265,18 @@ pub(super) async fn sort_keys(
     gateway: &Gateway,
     bucket: &BucketProperties,
     prefix: &Key,
-    cursor: &str,
+    choice: &Choice,
     r: u8,
 ) -> Result<Option<Markup>, Problem> {
     let keys = gateway.client.bucket(&bucket.name);
     let scan = keys.scan_states(&prefix.partition, bucket.kind).r(r);
-    let mut scan = scan.prefix(&prefix.sort).page_size(PAGE.into());
-    if !cursor.is_empty() {
-        scan = scan.resume(cursor);
-    }
-    let mut keys = Vec::new();
-    while keys.len() < PAGE.into() {
-        match scan.try_next().await {
-            Ok(Some(entry)) => keys.push(entry.key),
-            Ok(None) => break,
-            // A key that is too large to be read must not hide the others.
-            Err(error) => keys.push(error.key().cloned().ok_or(error)?),
-        }
-    }
+    let scan = scan.prefix(&prefix.sort).passing(choice.filters()?);
+    let mut scan = scan.page_size(PAGE.into()).resume(&choice.cursor);
+    // A key that is too large to be read must not hide the others.
+    let keys = Vec::from_iter(scan.next_page().await?.into_iter().map(|(key, _)| key));
     let first_page = Choice {
         find: true,
+        filter: choice.filter.clone(),
         ..Choice::of(&bucket.name, Some(prefix))
     };
     let partition = Choice::of(&bucket.name, Some(&Key::new(&prefix.partition, "")));
@@ -284,7 +286,8 @@ pub(super) async fn sort_keys(
         ..partition
     };
     let more = first_page.resumed(scan.cursor());
-    Ok(keys.iter().any(|key| !key.sort.is_empty()).then(|| {
+    let has_sort_keys = keys.iter().any(|key| !key.sort.is_empty());
+    Ok((has_sort_keys || !choice.filter.is_empty()).then(|| {
         html! {
             section.card {
                 div.heading {
@@ -297,6 +300,15 @@ pub(super) async fn sort_keys(
             }
         }
     }))
+}
+
+pub(super) fn filter_field(text: &str) -> Markup {
+    html! {
+        label {
+            "Filter of maps"
+            input name="filter" value=(text) placeholder=r#"age>=18 or ["city=Rome", "!rider"]"#;
+        }
+    }
 }
 
 fn or_failure(shown: Result<Markup, Problem>) -> Markup {

@@ -6,11 +6,12 @@ use clap::Args;
 use serde_bytes::ByteBuf;
 
 use super::CommandEnv;
-use super::scan::{entry_json, key_text, labelled_lines, print_cursor};
+use super::options::FilterOptions;
+use super::scan::{entry_json, key_text, labelled_lines, next_entry, print_cursor};
 use crate::exit::Exit;
 use crate::record_options::{RecordOptions, plain_record};
 use crate::terminal::Content;
-use starling::wire::{Condition, MAX_CANDIDATES};
+use starling::wire::Condition;
 use starling::{ErrorKind, Find, Found, MapState, State};
 use views::index_path::IndexPath;
 use views::members::Members;
@@ -44,6 +45,8 @@ pub struct FindOptions {
     /// sort keys. Anything but equality needs an index with --within-partition-key.
     #[arg(long, value_name = "PARTITION")]
     within: Option<String>,
+    #[command(flatten)]
+    filters: FilterOptions,
     /// Return the greatest values first.
     #[arg(long)]
     descending: bool,
@@ -80,7 +83,7 @@ impl FindOptions {
         let form = self.records.form();
         let mut exit = Exit::Done;
         for _ in 0..self.limit.unwrap_or(u64::MAX) {
-            match find.try_next().await {
+            match next_entry(&mut find).await {
                 Ok(None) => break,
                 Ok(Some(hit)) if let Some(form) = &form => {
                     let document = MapState::try_from(hit.read.into_value())?;
@@ -104,7 +107,7 @@ impl FindOptions {
                     exit = Exit::Failed;
                 }
                 Err(error) => {
-                    // A timeout among expired maps has made progress, which the cursor keeps.
+                    // The cursor keeps the progress before a timeout.
                     let has_timed_out = error.kind() == ErrorKind::Timeout;
                     print_cursor(
                         env,
@@ -130,7 +133,7 @@ impl FindOptions {
             .iter()
             .flat_map(|members| &members.0)
             .fold(find, Find::eq);
-        let mut find = find.matching(self.condition());
+        let mut find = self.filters.apply(find.matching(self.condition()));
         if self.as_text {
             find = find.as_text();
         }
@@ -138,7 +141,7 @@ impl FindOptions {
             find = find.descending();
         }
         if let Some(limit) = self.limit {
-            find = find.page_size(u32::try_from(limit).unwrap_or(u32::MAX).min(MAX_CANDIDATES));
+            find = find.limit(usize::try_from(limit).unwrap_or(usize::MAX));
         }
         if let Some(cursor) = &self.cursor {
             find = find.resume(cursor);

@@ -8,7 +8,8 @@ use clap::{Args, ValueEnum};
 use super::CommandEnv;
 use super::operation::Repetition;
 use crate::connect::find_node;
-use starling::{Context, Durability, Query, Scan, Write};
+use starling::{Context, Durability, Pager, Query, Scan, Source, Write};
+use views::filters::Filters;
 
 /// How to read.
 #[derive(Debug, Clone, Args)]
@@ -117,6 +118,24 @@ pub struct RangeOptions {
     to: Option<String>,
     #[command(flatten)]
     pub(super) scan: ScanOptions,
+}
+
+/// Which maps to keep.
+#[derive(Debug, Clone, Args)]
+pub struct FilterOptions {
+    /// Only maps that pass this test: city=Paris, name^=Pre, 'age>=18' or '!rider'. Can be repeated.
+    ///
+    /// `=` compares the stored text, and `^=` its beginning. `<`, `<=`, `>` and `>=` compare
+    /// numbers or times if the value is one, and otherwise text. `!` keeps the maps without the
+    /// field, which fail every other test. A set passes if any of its elements does.
+    #[arg(long, value_name = "TEST")]
+    filter: Vec<Filters>,
+}
+
+impl FilterOptions {
+    pub(super) fn apply<S: Source>(&self, pager: Pager<S>) -> Pager<S> {
+        pager.passing(self.filter.iter().flat_map(|filters| filters.0.clone()))
+    }
 }
 
 /// How to scan.

@@ -5,14 +5,14 @@ use std::time::Duration;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::options::RangeOptions;
+use super::options::{FilterOptions, RangeOptions};
 use super::render::{lines, state_json};
 use super::{CommandEnv, kind_of};
 use crate::exit::Exit;
 use crate::terminal::Content;
 use crate::text::bytes_json;
 use starling::wire::State;
-use starling::{Entry, FieldState, Found, Key, Scan};
+use starling::{Entry, Error, ErrorKind, FieldState, Found, Key, Pager, Scan, Source};
 use views::text::escape;
 
 /// Commands that read many keys.
@@ -26,6 +26,8 @@ pub enum ScanCommand {
         bucket: String,
         /// The partition key.
         partition: String,
+        #[command(flatten)]
+        filters: FilterOptions,
         #[command(flatten)]
         page: RangeOptions,
     },
@@ -50,6 +52,8 @@ pub enum ScanCommand {
         /// Pause between pages, to reduce the load on the cluster.
         #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
         pause: Option<Duration>,
+        #[command(flatten)]
+        filters: FilterOptions,
     },
 }
 
@@ -59,11 +63,12 @@ impl ScanCommand {
             Self::Scan {
                 bucket,
                 partition,
+                filters,
                 page,
             } => {
                 let kind = kind_of(&env.client, &bucket).await;
                 let scan = env.bucket(&bucket).scan_states(partition, kind);
-                let scan = page.apply(env, scan);
+                let scan = filters.apply(page.apply(env, scan));
                 print_scan(env, scan, page.scan.limit, entry_json, entry_lines).await
             }
             Self::Keys {
@@ -72,8 +77,9 @@ impl ScanCommand {
                 cursor,
                 r,
                 pause,
+                filters,
             } => {
-                let mut keys = env.bucket(&bucket).keys();
+                let mut keys = filters.apply(env.bucket(&bucket).keys());
                 if let Some(cursor) = &cursor {
                     keys = keys.resume(cursor);
                 }
@@ -103,7 +109,7 @@ pub(super) async fn print_scan<T: 'static>(
     let output = env.output;
     let mut left = limit.unwrap_or(u64::MAX);
     while left > 0
-        && let Some(item) = scan.try_next().await?
+        && let Some(item) = next_entry(&mut scan).await?
     {
         left -= 1;
         if output.is_json() {
@@ -128,7 +134,7 @@ async fn print_keys(
             .and_then(|it| it.try_into().ok())
             .unwrap_or(usize::MAX),
     );
-    while let Some(key) = keys.try_next().await? {
+    while let Some(key) = next_entry(&mut keys).await? {
         if output.is_json() {
             output.json(&key_json(&key))?;
         } else {
@@ -136,6 +142,18 @@ async fn print_keys(
         }
     }
     print_cursor(env, keys.cursor())
+}
+
+/// Returns the next entry. A timeout that has moved the cursor, as behind many maps that fail a
+/// filter or have expired, is no failure.
+pub(super) async fn next_entry<S: Source>(pager: &mut Pager<S>) -> Result<Option<S::Item>, Error> {
+    loop {
+        let before = pager.cursor();
+        match pager.try_next().await {
+            Err(error) if error.kind() == ErrorKind::Timeout && pager.cursor() != before => {}
+            next => return next,
+        }
+    }
 }
 
 pub(super) fn print_cursor(env: &CommandEnv, cursor: Option<String>) -> anyhow::Result<Exit> {
