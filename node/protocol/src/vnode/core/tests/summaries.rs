@@ -51,7 +51,8 @@ fn a_start_reads_only_the_entries_after_the_summary() {
     increment(&mut owner, 2_001..2_011);
     let disk = Counting(&owner.disk, Cell::new(0));
     let started = Vnode::recover(ID, setup(NODES[0], 8), &disk).unwrap();
-    assert_eq!(disk.1.get(), 10);
+    // The first entry behind a gap of the summary may be a run that begins within the gap.
+    assert_eq!(disk.1.get(), 10 + 1);
     assert_eq!(started.clock(), owner.vnode.clock());
     assert_eq!(started.log_bytes(), owner.vnode.log_bytes());
 }
