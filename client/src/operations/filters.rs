@@ -39,7 +39,7 @@ impl Filters {
         let problem = match predicate {
             _ if self.effort.is_some() => HAS_BEGUN.to_owned(),
             _ if self.predicates.len() == MAX_FILTERS => {
-                format!("there are more than {MAX_FILTERS} filters; test the others in Rust")
+                format!("there are more than {MAX_FILTERS} filters; leave some out")
             }
             Ok(predicate) => return self.predicates.push(predicate),
             Err(problem) => problem,

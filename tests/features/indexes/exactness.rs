@@ -134,7 +134,7 @@ async fn check_ordinary_types(client: &Client, random: &mut Rng) -> anyhow::Resu
         time::UtcDateTime, UNIQUE_TIME, of_time(random).to_utc();
         time::PrimitiveDateTime, UNIQUE_TIME, of_time(random).date().midnight();
         #[serde(with = "time::serde::rfc3339::option")]
-        Option<OffsetDateTime>, TIME, Some(of_time(random));
+        Option<OffsetDateTime>, promise(&[Times], &[]), Some(of_time(random));
         #[serde(serialize_with = "write_nanoseconds", deserialize_with = "read_parsed")]
         DateTime<Utc>, UNIQUE_TIME, instant(random);
         IpAddr, EQUALITY, Ipv4Addr::new(10, 0, 0, random.u8(8..12)).into();

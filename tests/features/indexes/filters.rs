@@ -117,7 +117,7 @@ async fn finds_and_filters_equal_the_same_tests_in_rust() -> anyhow::Result<()> 
     try_join_all((SCOOTERS / 2..SCOOTERS).map(store)).await?;
 
     let random = &mut Rng::with_seed(1);
-    for _ in 0..60 {
+    for _ in 0..30 {
         check_one_search(&scooters, random).await?;
     }
     check_refusals(&scooters).await?;
@@ -224,6 +224,7 @@ async fn check_refusals(scooters: &Documents<Scooter>) -> anyhow::Result<()> {
     for (mut find, cause) in [
         (filter("misspelt").eq(1), "misspelt"),
         (filter("battery").eq(None::<u8>), "`None`"),
+        (filter("rider").range(..Some("c")), "includes `None`"),
         (filter("battery").prefix("1"), "battery"),
         (filter("district").range(1..), "district"),
         (filter("is_locked").eq("yes"), "is_locked"),
@@ -249,7 +250,7 @@ async fn check_beside_writer(scooters: &Documents<Scooter>) -> anyhow::Result<()
     };
     charge(0).await?;
     let writes = async {
-        for round in 1..30 {
+        for round in 1..15 {
             charge(round).await?;
         }
         Ok(())

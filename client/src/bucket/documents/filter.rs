@@ -28,8 +28,8 @@ use wire::{Condition, FieldPath};
 ///
 /// A filter tests the merged document, with its defaults and aliases. Like a [`Find`], it selects
 /// the documents that the same comparison selects in Rust, or fails with
-/// [`BadRequest`](crate::ErrorKind::BadRequest). A filter also takes a counter, a flag, a `Max` or a
-/// `Min`. A set passes if any of its elements does. A raw map is tested by its stored values.
+/// [`BadRequest`](crate::ErrorKind::BadRequest). A filter also takes a counter, a flag, a `Max` or
+/// a `Min`. A set passes if any of its elements does. A raw map is tested by its stored values.
 ///
 /// The nodes read every document that the find, the scan or the listing has without its filters,
 /// but send few of those that fail. A page ends after about 10,000 such documents, or after half of

@@ -356,8 +356,8 @@ fn prefix_end(prefix: &[u8]) -> Option<ByteBuf> {
     Some(ByteBuf::from(after))
 }
 
-const NO_FIELDS: &str =
-    "only maps have fields to filter by; nothing was read: leave out the filter";
+const NO_FIELDS: &str = "a filter tests whole maps, and this scan returns something else; nothing \
+    was read: scan the maps of a partition key, or leave out the filter";
 const DEFAULT_PAGE: u32 = 1_000;
 /// The first byte of a position in a cursor.
 const START: u8 = 0;

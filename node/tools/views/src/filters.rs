@@ -3,7 +3,7 @@
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::str::FromStr;
 
-use starling::ValueOrder::{Decimals, Text, Times};
+use starling::ValueOrder::{self, Decimals, Text, Times};
 use starling::wire::{BadFieldPath, Condition, Filter};
 
 /// One filter, or a JSON array of several.
@@ -28,7 +28,7 @@ impl FromStr for Filters {
 
 fn parse(text: &str) -> Result<Filter, String> {
     let (field, rest) = text.split_at(text.find(['=', '<', '>', '^', '!']).ok_or(FORMS)?);
-    let operators = ["!", "^=", "<=", ">=", "==", "=", "<", ">"].into_iter();
+    let operators = ["!", "^=", "<=", ">=", "==", "=<", "=>", "=", "<", ">"].into_iter();
     let mut found = operators.filter_map(|it| Some((it, rest.strip_prefix(it)?)));
     let (operator, value) = found.next().ok_or(FORMS)?;
     // With spaces around the operator, the filter would silently match nothing.
@@ -46,19 +46,28 @@ fn parse(text: &str) -> Result<Filter, String> {
         (">=", _) => (field, Some(Condition::Range(Included(bound()), Unbounded))),
         _ => return Err(FORMS.to_owned()),
     };
-    let orders = [Decimals, Times].into_iter();
-    let mut orders = orders.filter(|_| operator.starts_with(['<', '>']));
-    let order = orders.find(|order| order.term(value.as_bytes()).is_some());
+    let order = match operator.starts_with(['<', '>']) {
+        true => order_of(value).ok_or(NO_BOUND)?,
+        false => Text,
+    };
     Ok(Filter {
         field: field
             .parse()
             .map_err(|error: BadFieldPath| error.to_string())?,
-        order: order.unwrap_or(Text),
+        order,
         passes_lacking: condition.is_none(),
         conditions: Vec::from_iter(condition),
     })
 }
 
+/// Only a word is compared as text, so that a mistyped number selects no wrong documents.
+fn order_of(bound: &str) -> Option<ValueOrder> {
+    let mut orders = [Decimals, Times].into_iter();
+    let order = orders.find(|order| order.term(bound.as_bytes()).is_some());
+    order.or_else(|| bound.starts_with(char::is_alphabetic).then_some(Text))
+}
+
+const NO_BOUND: &str = "compare with one number, one time, or a text that begins with a letter";
 const FORMS: &str = "write FIELD=VALUE, FIELD^=PREFIX, FIELD<VALUE (also <=, > and >=), or !FIELD \
     for maps without the field";
 
@@ -92,7 +101,21 @@ mod tests {
     #[test]
     fn other_texts_are_refused() {
         for text in [
-            "", "rider", "=x", "a!=b", "a==b", "a = b", "!a=b", "a^b", "[a=1]", "!",
+            "",
+            "rider",
+            "=x",
+            "a!=b",
+            "a==b",
+            "a = b",
+            "!a=b",
+            "a^b",
+            "a=>3",
+            "a<>3",
+            "a>=",
+            "a>=1,5",
+            "a>1 and a<3",
+            "[a=1]",
+            "!",
         ] {
             assert!(text.parse::<Filters>().is_err(), "{text}");
         }

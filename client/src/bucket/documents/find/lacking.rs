@@ -73,8 +73,8 @@ impl Search {
 
     fn refusal(&self, reason: &str) -> Error {
         let message = format!(
-            "the find is refused, because it would miss documents that lack the field `{}`; nothing \
-             was read: {reason}",
+            "the find is refused, because it would miss documents that lack the field `{}`; \
+             nothing was read: {reason}",
             self.index.field
         );
         Error::local(ErrorKind::BadRequest, message)
@@ -136,6 +136,6 @@ impl<T: 'static> FindSource<T> {
 const MOST_UNPLACED: usize = 1_000;
 const UNLISTED: &str = "run `starling upgrade finish`, and wait until `starling index list` shows \
     the index as ready";
-const TOO_MANY: &str = "over 1,000 documents may lack it, and their values are unknown because of an \
-    `alias`, a generated default or a struct without `#[serde(default)]`; use `eq` or a filter, or \
-    `replace` those documents and remove the cause";
+const TOO_MANY: &str = "over 1,000 documents may lack it, and their values are unknown because of \
+    an `alias`, a generated default or a struct without `#[serde(default)]`; use `eq` or a filter, \
+    or `replace` those documents and remove the cause";

@@ -123,11 +123,12 @@ pub struct RangeOptions {
 /// Which maps to keep.
 #[derive(Debug, Clone, Args)]
 pub struct FilterOptions {
-    /// Only maps that pass this test: city=Paris, name^=Pre, 'age>=18' or '!rider'. Can be repeated.
+    /// Only maps that pass this test: city=Paris, name^=Pre, 'age>=18' or '!rider'. Can be
+    /// repeated.
     ///
     /// `=` compares the stored text, and `^=` its beginning. `<`, `<=`, `>` and `>=` compare
-    /// numbers or times if the value is one, and otherwise text. `!` keeps the maps without the
-    /// field, which fail every other test. A set passes if any of its elements does.
+    /// numbers, times, or texts that begin with a letter. `!` keeps the maps without the field,
+    /// which fail every other test. A set passes if any of its elements does.
     #[arg(long, value_name = "TEST")]
     filter: Vec<Filters>,
 }

@@ -51,6 +51,10 @@ impl Criterion {
             }
         };
         let (from, to) = (encode(range.start_bound())?, encode(range.end_bound())?);
+        let bounds = std::any::type_name::<V>().trim_start_matches('&');
+        if matches!(from, Bound::Unbounded) && bounds.starts_with("core::option::Option") {
+            return Err(INCLUDES_NONE.to_owned());
+        }
         Ok(Self::Range(from, to))
     }
 
@@ -170,3 +174,5 @@ pub(crate) fn select(
 
 const ONE_CONDITION: &str = "only the last condition of a find can be a range or a prefix; use \
     `filter` for the others";
+const INCLUDES_NONE: &str = "in Rust this range includes `None`, which no search by a range does; \
+    leave out `Some` around the bound, and search for `None` with `eq`";

@@ -295,8 +295,8 @@ const SEVERAL_FORMS: &str = "has equal values that differ in an index of text; c
     numbers, decimals or times, or a compound index of the value's members";
 const CONVERTED: &str = "is converted by `serde(with)`, so the stored form of a value is unknown; \
     store the plain type, or search for the stored form with `raw().find`";
-const SKIPPED: &str = "is not stored under this name with a value that would match; remove \
-    `skip_serializing_if`, or index the main name instead of an `alias`";
+const SKIPPED: &str = "is not stored under this name with a value that would match; use the \
+    main name instead of an `alias`, or remove `skip_serializing_if`";
 const NO_VARIANT: &str = "\u{1}no variant has this name";
 const OTHER_VARIANT: &str = "reads every unknown name as this variant, because of `serde(other)`; \
     test for this variant in Rust, or give each name an `alias` instead";
