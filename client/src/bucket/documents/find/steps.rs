@@ -36,8 +36,8 @@ impl<T: 'static> FindSource<T> {
         self.has_all_candidates && self.round.is_none()
     }
 
-    /// Goes on until there are `wanted` hits, no candidate is left, or the time is up. Each step aims
-    /// at `at_once` hits.
+    /// Goes on until there are `wanted` hits, no candidate is left, or the time is up. Each step
+    /// aims at `at_once` hits.
     pub(super) async fn search_for(&mut self, wanted: usize, at_once: usize) -> Result<(), Error> {
         self.name.as_ref().map_err(Error::clone)?;
         let clock = self.paging.target.client.clock();
@@ -145,8 +145,13 @@ impl<T: 'static> FindSource<T> {
             candidates: search.unplaced.clone(),
             ..CandidatePage::default()
         });
-        self.round = Some(FindHits::new(from.map(|it| it.from), page));
-        self.release();
+        let round = self
+            .round
+            .insert(FindHits::new(from.map(|it| it.from), page));
+        // A release passes all positions before the first candidate, where a value may yet move.
+        if round.is_read() {
+            self.release();
+        }
     }
 
     /// Goes on with the next name of a variant, if the candidates of the last one have ended.
@@ -181,8 +186,8 @@ impl<T: 'static> FindSource<T> {
         Ok((request, view))
     }
 
-    /// Encodes the find for the index that has answered `sent`, and refuses a find that would not be
-    /// exact. `view` is that of the guessed field.
+    /// Encodes the find for the index that has answered `sent`, and refuses a find that would not
+    /// be exact. `view` is that of the guessed field.
     async fn check(
         &mut self,
         sent: &FindRequest,
