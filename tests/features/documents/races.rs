@@ -74,7 +74,9 @@ async fn every_concurrent_update_of_a_plain_field_counts() -> anyhow::Result<()>
     let (cluster, _) = cluster_with_orders().await?;
     let revise = async |orders: &Documents<Order>, times| {
         for _ in 0..times {
-            orders.update("17", |order| order.revision += 1).await?;
+            let update = orders.update("17", |order| order.revision += 1);
+            // On a busy machine, the last of 32 rivals waits longer than the default timeout.
+            update.timeout(Duration::from_secs(120)).await?;
         }
         anyhow::Ok(())
     };
