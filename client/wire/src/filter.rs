@@ -1,4 +1,5 @@
-//! Filters: conditions on the fields of a merged document. Coordinators and clients share this test.
+//! Filters: conditions on the fields of a merged document. Coordinators and clients share this
+//! test.
 
 use std::borrow::Cow;
 use std::ops::Bound;
@@ -72,8 +73,9 @@ pub fn check_filters(filters: &[Filter]) -> Result<(), LimitError> {
 }
 
 impl State {
-    /// Returns the values of the fields at a path, as finds and filters compare them: a register, the
-    /// elements of a set, or a number or a flag as JSON. A name can have one field of each kind.
+    /// Returns the values of the fields at a path, as finds and filters compare them: a register,
+    /// the elements of a set, or a number or a flag as JSON. A name can have one field of each
+    /// kind.
     #[must_use]
     pub fn values_at(&self, path: &[ByteBuf]) -> Vec<Cow<'_, [u8]>> {
         let json = |text: String| vec![Cow::Owned(text.into_bytes())];

@@ -1,5 +1,6 @@
 //! The list of the documents that lack an indexed field, on three nodes.
 
+use super::finds::write_of;
 use protocol::cluster::{BucketProperties, BucketStamp};
 use protocol::field_index::{FieldIndex, all_entries};
 use protocol::mutants::{Mutant, assert_catches};
@@ -11,8 +12,6 @@ use wire::{
     BucketChange, CandidatePage, Condition, Edit, FindExtension, FindRequest, FindRound, Index,
     IndexOrder, KeyExpiry, Kind, Lacking, Mutation, Request, Response, WriteRequest,
 };
-
-use super::finds::write_of;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

@@ -1,7 +1,6 @@
 //! Two clients write documents while a third finds them, and operators create and drop the indexes.
 //! The invariant `finds` judges the hits. All three clients stay in one region. A find searches the
-//! whole bucket, or one partition key. Some finds take the documents without the register, or have
-//! a filter.
+//! whole bucket, or one partition key. It may have a filter, or take lacking documents.
 
 use std::ops::{Bound, Range};
 
@@ -569,8 +568,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Returns the nodes of the clients' region. Once the cluster has converged, any region will
-    /// do.
+    /// Returns the nodes of the clients' region, or of all once the cluster has converged.
     fn nodes_for_documents(&self) -> Vec<usize> {
         let home = self.plan.seed % self.plan.regions as u64;
         let is_used = |&node: &usize| match self.phase {

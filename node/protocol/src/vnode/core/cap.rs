@@ -19,8 +19,8 @@
 //!   program that repeats a write itself is known to retry only if it passes `tried_before`.
 //! - Own writes that missed their majority may take half of that number. If the cut-off first owner
 //!   has more of them, and no spare records are left, their retries can count twice.
-//! - Kept entries may form `MOST_GAPS` ranges. Beyond that the log is not cut any further, and grows
-//!   until the absent owner returns or is replaced.
+//! - Kept entries may form `MOST_GAPS` ranges. Beyond that the log is not cut any further, and
+//!   grows until the absent owner returns or is replaced.
 //!
 //! A damaged vnode that holds the last copy of cut events stays out of use until an operator moves
 //! its store away.

@@ -40,7 +40,8 @@ pub struct Policies {
     pub is_ring_paused: bool,
     /// The buckets that show only the latest of concurrent values.
     pub latest_buckets: BTreeSet<BucketId>,
-    /// The secondary indexes, each behind its list of lacking documents. `None` until the agreed state is known.
+    /// The secondary indexes, each behind its list of lacking documents. `None` until the agreed
+    /// state is known.
     pub indexes: Option<Vec<FieldIndex>>,
 }
 

@@ -23,8 +23,8 @@ use crate::mutants::mutant;
 use crdt::dots::DotSet;
 use ring::{QBits, VnodeId};
 
-/// The entries of a build are exactly those of the vnode's rows before [`Self::next_row`]. A list of
-/// lacking documents also follows the changes of all later rows.
+/// The entries of a build are exactly those of the vnode's rows before [`Self::next_row`]. A list
+/// of lacking documents also follows the changes of all later rows.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Build {
     pub(super) index: FieldIndex,
@@ -130,8 +130,8 @@ impl Build {
         })
     }
 
-    /// Stores an entry with the bytes that follow the build number, or deletes the entry. The current
-    /// sweep has passed all entries before `swept_to`.
+    /// Stores an entry with the bytes that follow the build number, or deletes the entry. The
+    /// current sweep has passed all entries before `swept_to`.
     pub(super) fn change_entry(
         &mut self,
         entry: Vec<u8>,

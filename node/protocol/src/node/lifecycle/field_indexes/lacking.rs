@@ -7,9 +7,9 @@
 //!    outlasts a version if the register has an assignment without a time to live of its own, in no
 //!    lifetime or in that of the version. A stored default is not enough, because it loses to a
 //!    value under an alias.
-//! 2. An owner also lists a key until every owner has the events that may have removed the register,
-//!    or replaced it by a version that expires. Another owner may still show the register, beside
-//!    a later write of another field.
+//! 2. An owner also lists a key until every owner has the events that may have removed the
+//!    register, or replaced it by a version that expires. Another owner may still show the
+//!    register, beside a later write of another field.
 //!
 //! A surplus entry only costs a read. An owner that has copied a vnode after a truncation of the
 //! event log lacks the entries of rule 2 for the truncated events.
@@ -47,8 +47,8 @@ pub(super) type Outdated = BTreeMap<KeyPrefix, Vec<Dot>>;
 /// The key of a row, and its staged value unless the row is deleted.
 type ChangedRow<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// The rows by which entries are updated. The end of a batch looks only at the keys that differ from
-/// the store, so any earlier update must go by the store.
+/// The rows by which entries are updated. The end of a batch looks only at the keys that differ
+/// from the store, so any earlier update must go by the store.
 #[derive(Clone, Copy)]
 pub(super) enum Rows {
     Stored,

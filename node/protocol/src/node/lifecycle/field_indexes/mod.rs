@@ -178,8 +178,8 @@ impl Vnodes {
         }
     }
 
-    /// Answers a find. Call this after [`Self::update_field_indexes`], so that the entries include all
-    /// writes that the vnodes have.
+    /// Answers a find. Call this after [`Self::update_field_indexes`], so that the entries include
+    /// all writes that the vnodes have.
     pub(crate) fn search(
         &mut self,
         search: &IndexSearch,
