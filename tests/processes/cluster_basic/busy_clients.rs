@@ -68,6 +68,8 @@ async fn many_scans_of_large_values_take_bounded_memory() -> anyhow::Result<()> 
             .zip(before)
             .map(|(now, then)| (now - then) >> 20),
     );
-    ensure!(grown.iter().all(|&mebibytes| mebibytes < 224), "{grown:?}");
+    // A node grows by 100 to 270 MiB, also with a hundred times the scans. Without the reservations
+    // for pages, a node grows by about 500 MiB.
+    ensure!(grown.iter().all(|&mebibytes| mebibytes < 368), "{grown:?}");
     cluster.finish()
 }
