@@ -16,7 +16,7 @@ impl FromStr for Filters {
     fn from_str(text: &str) -> Result<Self, String> {
         let texts = match text.starts_with('[') {
             true => serde_json::from_str(text)
-                .map_err(|error| format!("the filters are no JSON array of strings: {error}"))?,
+                .map_err(|error| format!("expected a JSON array of strings: {error}"))?,
             false => vec![text.to_owned()],
         };
         let filters = texts.iter().map(|text| {

@@ -136,6 +136,6 @@ impl<T: 'static> FindSource<T> {
 const MOST_UNPLACED: usize = 1_000;
 const UNLISTED: &str = "run `starling upgrade finish`, and wait until `starling index list` shows \
     the index as ready";
-const TOO_MANY: &str = "over 1,000 documents may lack it, and their values are unknown because of \
-    an `alias`, a generated default or a struct without `#[serde(default)]`; use `eq` or a filter, \
-    or `replace` those documents and remove the cause";
+const TOO_MANY: &str = "over 1,000 documents may lack the field, and their values are unknown \
+    because of an `alias`, a generated default or a struct without `#[serde(default)]`; use `eq` \
+    or a filter, or `replace` those documents and remove the cause";

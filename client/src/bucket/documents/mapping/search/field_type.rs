@@ -165,7 +165,7 @@ impl FieldType<'_> {
         }
     }
 
-    /// Returns what [`Self::stored`] would return if the field did not skip this value.
+    /// Returns the stored form of a value that `skip_serializing_if` leaves out of a save.
     pub(super) fn unconverted(&self, json: &str) -> Stored {
         Stored {
             bytes: self.form_of(json),

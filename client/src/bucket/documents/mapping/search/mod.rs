@@ -174,5 +174,5 @@ pub(crate) fn select(
 
 const ONE_CONDITION: &str = "only the last condition of a find can be a range or a prefix; use \
     `filter` for the others";
-const INCLUDES_NONE: &str = "in Rust this range includes `None`, which no search by a range does; \
-    leave out `Some` around the bound, and search for `None` with `eq`";
+const INCLUDES_NONE: &str = "in Rust this range includes `None`, but a search by range never \
+    does; remove the `Some` around the bound, and search for `None` with `eq`";
