@@ -66,6 +66,7 @@ mod responses;
 mod restore;
 mod ring;
 mod session;
+mod shape;
 mod siblings;
 mod strong;
 pub mod trace;
@@ -143,6 +144,10 @@ pub use responses::{
 pub use restore::{KeySurvey, NotesChange, RestoreAction, RestoreRequest, RestoreResponse};
 pub use ring::{AcceptedHarm, AppliedChange, RingNode, RingReport, RingRequest, RoleChange};
 pub use session::{MAX_SEEN, SessionDone, SessionRequest, SessionResponse, SessionWork};
+pub use shape::{
+    BadShape, KEY_MEMBER, MAX_SHAPE, MAX_SHAPES, SORT_MEMBER, Shape, ShapeMisfit, ValueType,
+    Variant,
+};
 pub use siblings::{Siblings, UnknownSiblings};
 pub use strong::{
     LeaseAction, LeaseHolder, MAX_LEASE_MS, MAX_LEASE_NOTE, MAX_LONG_STRONG_TTL_MS,
