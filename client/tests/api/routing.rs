@@ -234,6 +234,7 @@ async fn a_bucket_is_sought_at_the_nodes_that_a_cut_off_seed_cannot_reach() {
     let fake = FakeCluster::start(3, |node, _| match node {
         NodeId(1) => failed(FailureKind::UnknownBucket, Outcome::NotApplied),
         _ => Action::Reply(Response::BucketDetails(BucketDetails {
+            shape: None,
             properties: bucket("new", Kind::Set),
             ttl: None,
             since_ms: 0,

@@ -78,8 +78,11 @@ pub struct BackupBucket {
     #[serde(default)]
     pub definitions: Vec<IndexDefinition>,
     /// The bucket's indexes within partition keys. Manifests store them apart from the others.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub indexes_within: Vec<IndexDefinition>,
+    /// The JSON of the bucket's shape, if it has one.
+    #[serde(default)]
+    pub shape: Option<String>,
 }
 
 impl BackupBucket {

@@ -59,6 +59,10 @@ pub enum BucketChange {
     DefineIndexLackingDefaults(IndexDefinition),
     /// Ends that record, because the documents store their defaults.
     ConfirmDefaults(IndexDefinition),
+    /// Unites the bucket's [shape](super::Shape) with the one that has this JSON.
+    UniteShape(String),
+    /// Replaces or removes the bucket's shape.
+    ReplaceShape(Option<String>),
 }
 
 impl BucketChange {
@@ -76,7 +80,9 @@ impl BucketChange {
             | Self::DropIndex(_)
             | Self::DefineIndex(_)
             | Self::DefineIndexLackingDefaults(_)
-            | Self::ConfirmDefaults(_) => None,
+            | Self::ConfirmDefaults(_)
+            | Self::UniteShape(_)
+            | Self::ReplaceShape(_) => None,
         }
     }
 
@@ -116,11 +122,14 @@ pub struct BucketDetails {
     /// When the bucket was created or last emptied, in milliseconds since the Unix epoch.
     pub since_ms: u64,
     /// The bucket's [size limit](BucketSetting::MaxSize) in bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub max_size: Option<u64>,
     /// The estimated bytes that count towards the limit. `None` until the node has an estimate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub used_size: Option<u64>,
+    /// The JSON of the bucket's [shape](super::Shape), if it has one.
+    #[serde(default)]
+    pub shape: Option<String>,
 }
 
 /// Counts the keys of a bucket at the start of one partition of the ring, at one replica.

@@ -36,6 +36,8 @@ impl Gate {
     pub const COMPACT: u8 = 10;
     /// The format from which nodes list the documents that lack an indexed field, and take filters.
     pub const LACKING: u8 = 10;
+    /// The format from which the record of a bucket can have a shape.
+    pub const SHAPES: u8 = 10;
 
     /// Returns the gate of a cluster that was created in this format.
     pub const fn of_format(format: u8) -> Self {

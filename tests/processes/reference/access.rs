@@ -288,7 +288,7 @@ fn strong_requests(admin: &Client) -> Vec<Request> {
 }
 
 /// The requests that delete have one id, so all but the first are retries, which delete nothing.
-fn bucket_requests(admin: &Client) -> [Request; 7] {
+fn bucket_requests(admin: &Client) -> [Request; 8] {
     let name = || "carts".to_owned();
     let id = admin.next_operation();
     let change = |change| Request::ChangeBucket {
@@ -313,6 +313,7 @@ fn bucket_requests(admin: &Client) -> [Request; 7] {
         }),
         change(BucketChange::Set(Vec::new())),
         change(BucketChange::RaiseTerm(0)),
+        change(BucketChange::ReplaceShape(None)),
         change(BucketChange::Empty(id)),
         change(BucketChange::Drop(id)),
     ]

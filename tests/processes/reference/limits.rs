@@ -24,7 +24,7 @@ pub fn page() -> anyhow::Result<String> {
     for (heading, rows) in [
         ("Requests", requests()),
         ("Keys and buckets", keys()),
-        ("Indexes", indexes()),
+        ("Indexes and shapes", indexes()),
         ("Strong keys", strong_keys()),
         ("Watches", watches()),
         ("Clusters and nodes", [nodes(), disks()].concat()),
@@ -170,6 +170,12 @@ fn indexes() -> Vec<Row> {
             refused,
         ),
         ("indexes of a cluster", count(wire::MAX_INDEXES), refused),
+        (
+            "shape of a bucket, as JSON",
+            bytes(wire::MAX_SHAPE),
+            refused,
+        ),
+        ("all shapes of a cluster", bytes(wire::MAX_SHAPES), refused),
         (
             "all names in the path of an indexed field",
             bytes(wire::MAX_INDEX_PATH),

@@ -82,6 +82,7 @@ fn title_of_bucket_change(change: &BucketChange) -> &'static str {
         | BucketChange::DefineIndex(_)
         | BucketChange::DefineIndexLackingDefaults(_) => "`index create`",
         BucketChange::ConfirmDefaults(_) => "a client of 0.7.0 confirms stored defaults",
+        BucketChange::UniteShape(_) | BucketChange::ReplaceShape(_) => "`bucket shape`: a change",
         BucketChange::DropIndex(_) => "`index drop`",
         BucketChange::RaiseTerm(_) => "`restore`: versions of strong keys",
         BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => "`bucket empty`",

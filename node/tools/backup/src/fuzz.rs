@@ -102,6 +102,7 @@ fn manifest() -> Vec<u8> {
         indexes: Vec::new(),
         definitions: Vec::new(),
         indexes_within: Vec::new(),
+        shape: None,
     };
     let chunk = Chunk {
         name: NAME.to_owned(),

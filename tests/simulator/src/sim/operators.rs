@@ -19,7 +19,7 @@ use protocol::vnode::Vnode;
 use ring::{BucketId, NodeId, NodeRole, ReplicaCount, RingState};
 use wire::{
     AcceptedHarm, BucketChange, BucketSetting, Durability, Kind, Request, Response, RingRequest,
-    RoleChange,
+    RoleChange, Shape,
 };
 
 /// A request of an operator that waits for its response.
@@ -35,6 +35,8 @@ pub(crate) enum Command {
     },
     /// A change of a default, with its number in the ledger.
     SetDefault(usize),
+    /// The declaration of a shape for the bucket with this name.
+    DeclareShape(String, Shape),
     /// A deletion that needs the owners, with the generations that existed before it.
     Delete {
         generations: Vec<BucketId>,
@@ -72,13 +74,14 @@ impl Simulation {
                 0 => self.set_drained(node, true),
                 1 => self.make_mistake(node),
                 2..6 => self.create_bucket(node, name.clone()),
+                9 => self.declare_shape(node, name.clone()),
                 _ => self.set_default(node, name.clone()),
             }
         }
     }
 
     fn create_bucket(&mut self, node: usize, name: String) {
-        let kind = [Kind::Value, Kind::Set][self.random.usize(..2)];
+        let kind = [Kind::Value, Kind::Map][self.random.usize(..2)];
         let n = ReplicaCount::new(self.random.u8(1..=3)).ok();
         // In runs with strong buckets the operator accepts no loss, so no node may hold an only
         // copy.
@@ -114,6 +117,19 @@ impl Simulation {
         let change = BucketChange::Set(vec![setting]);
         let request = Request::ChangeBucket { name, change };
         self.command(node, &request, |_| Command::SetDefault(number));
+    }
+
+    /// A program declares a field of its own, and a shared field whose type may conflict.
+    fn declare_shape(&mut self, node: usize, name: String) {
+        let shared = ["integer", "number", "counter"][self.random.usize(..3)];
+        let own = self.next_number();
+        let json = format!(r#"{{"own{own}": "text", "shared": "{shared}"}}"#);
+        let shape = json.parse().expect("the JSON is a shape");
+        let request = Request::ChangeBucket {
+            name: name.clone(),
+            change: BucketChange::UniteShape(json),
+        };
+        self.command(node, &request, |_| Command::DeclareShape(name, shape));
     }
 
     /// Sends a command that must be refused, or must do no harm.
@@ -348,6 +364,7 @@ impl Simulation {
                 self.coverage.count("a default was changed");
                 self.ledger.defaults[number].acknowledged = Some(self.queue.now());
             }
+            Command::DeclareShape(name, shape) => self.ledger.shapes.push((name, shape)),
             Command::Stage(state, accepted) => {
                 self.observe_acknowledged(node, &state);
                 let delay = self.up_to(SECOND / 10);

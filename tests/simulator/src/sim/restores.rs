@@ -440,5 +440,6 @@ pub(crate) fn described(subject: &TestKey) -> Arc<BackupBucket> {
         indexes: Vec::new(),
         definitions: Vec::new(),
         indexes_within: Vec::new(),
+        shape: None,
     })
 }

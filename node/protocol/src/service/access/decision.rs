@@ -256,6 +256,9 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
             | BucketChange::DefineIndex(_)
             | BucketChange::DefineIndexLackingDefaults(_) => ("create_index", manages(name)),
             BucketChange::ConfirmDefaults(_) => ("confirm_defaults", manages(name)),
+            BucketChange::UniteShape(_) | BucketChange::ReplaceShape(_) => {
+                ("set_shape", manages(name))
+            }
             BucketChange::DropIndex(_) => ("drop_index", manages(name)),
             BucketChange::Set(_) | BucketChange::RaiseTerm(_) => ("set_bucket", manages(name)),
             BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => {

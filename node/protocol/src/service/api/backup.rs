@@ -194,6 +194,7 @@ fn describe(bucket: &BucketRecord) -> BackupBucket {
         indexes: bucket.indexes().to_vec(),
         definitions,
         indexes_within,
+        shape: bucket.shape().map(str::to_owned),
         settings: settings
             .into_iter()
             .filter(|_| !bucket.is_strong())

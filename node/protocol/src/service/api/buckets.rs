@@ -109,6 +109,7 @@ impl ClientApi {
             max_size: record.life.defaults.max_size,
             used_size: (record.life.defaults.max_size)
                 .and_then(|_| self.bucket_sizes.get(&record.storage_id()).copied()),
+            shape: record.shape().map(str::to_owned),
         };
         Ok(match record.life.defaults.key_expiry {
             Some(key_expiry) => Response::ExpiringBucket(details, key_expiry),

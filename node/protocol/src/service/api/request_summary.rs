@@ -193,6 +193,9 @@ pub fn describe_change(request: &Request) -> String {
                     index.ordering()
                 )
             }
+            BucketChange::UniteShape(_) => format!("{name} shape=united"),
+            BucketChange::ReplaceShape(Some(_)) => format!("{name} shape=replaced"),
+            BucketChange::ReplaceShape(None) => format!("{name} shape=removed"),
             BucketChange::DropIndex(field) => format!("{name} field={field}"),
             BucketChange::Empty(_) | BucketChange::Drop(_) => name.clone(),
             BucketChange::EmptyAcceptingMissingOwners(_)

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use super::Control;
 use crate::mutants::mutant;
 use crate::service::api::{describe_bucket, failure};
-use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Holders};
+use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Gate, Holders};
 use common::time::Moment;
 use ring::{NodeId, RingState};
 use wire::{Bucket, BucketChange, Confirmation, Failure, Response};
@@ -24,6 +24,17 @@ use wire::{Bucket, BucketChange, Confirmation, Failure, Response};
 pub(super) enum BucketTask {
     Create(BucketProperties),
     Change(BucketChange),
+}
+
+impl BucketTask {
+    /// Returns whether the task would store what nodes of the previous release cannot read.
+    fn is_ahead_of(&self, gate: Gate) -> bool {
+        let stores_shape = matches!(
+            self,
+            Self::Change(BucketChange::UniteShape(_) | BucketChange::ReplaceShape(Some(_)))
+        );
+        stores_shape && gate.format < Gate::SHAPES
+    }
 }
 
 impl Control {
@@ -37,6 +48,11 @@ impl Control {
     ) {
         if let Err(failure) = self.check_changeable() {
             self.fail(ticket, failure);
+        } else if self
+            .state()
+            .is_some_and(|state| task.is_ahead_of(state.gate))
+        {
+            self.fail(ticket, failure::shape_before_upgrade());
         } else if self.existing_bucket(&name, &task).is_some() {
             self.consult(now, ticket, name, task, self.owners());
         } else {

@@ -36,6 +36,7 @@ fn outcome(
         indexes: Vec::new(),
         definitions: Vec::new(),
         indexes_within: Vec::new(),
+        shape: None,
     });
     let mut restore = KeyRestore::new(&bucket, saved, Vec::new(), rules, 0);
     loop {

@@ -261,7 +261,7 @@ fn feeds() -> Vec<Request> {
     ]
 }
 
-fn index_requests() -> [Request; 8] {
+fn index_requests() -> [Request; 9] {
     let name = || Kind::Map.name().to_owned();
     let change = |change| Request::ChangeBucket {
         name: name(),
@@ -292,6 +292,9 @@ fn index_requests() -> [Request; 8] {
         change(BucketChange::CreateIndex(index())),
         change(BucketChange::DefineIndex((&index()).into())),
         change(BucketChange::DefineIndexLackingDefaults((&index()).into())),
+        change(BucketChange::UniteShape(
+            r#"{"a":["set",["integer",0,9]],"b":{"*":"counter"}}"#.into(),
+        )),
         change(BucketChange::ConfirmDefaults((&index()).into())),
         change(BucketChange::DropIndex(index().field)),
     ]

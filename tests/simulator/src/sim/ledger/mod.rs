@@ -47,6 +47,8 @@ pub(crate) struct Ledger {
     pub(crate) created: Vec<(String, BucketProperties)>,
     /// The changes to the defaults of the operators' buckets.
     pub(crate) defaults: Vec<ChangedDefault>,
+    /// The acknowledged declarations of shapes, with the names of their buckets.
+    pub(crate) shapes: Vec<(String, wire::Shape)>,
     /// When an operator last asked to grant the guest a right.
     pub(crate) granted: Option<Instant>,
     pub(crate) revocations: Vec<Revocation>,
@@ -296,6 +298,7 @@ impl Ledger {
             deleted: BTreeMap::new(),
             created: Vec::new(),
             defaults: Vec::new(),
+            shapes: Vec::new(),
             violation: RefCell::default(),
             operations: Vec::new(),
             has_unknown_loss: false,

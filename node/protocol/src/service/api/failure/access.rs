@@ -89,6 +89,13 @@ pub(crate) fn upgrade_incomplete(older: &[String], silent: &[String]) -> Failure
     refused(FailureKind::BadRequest, message)
 }
 
+pub(crate) fn shape_before_upgrade() -> Failure {
+    let message = "a bucket can have a shape only after the upgrade; the shape was not stored: run \
+                   `starling upgrade finish`, and declare it again";
+    let refusal = refused(FailureKind::BadRequest, message.to_owned());
+    with_code(FailureCode::UPGRADE_NOT_FINISHED, refusal)
+}
+
 /// A node uses the key that is to be revoked, or may.
 pub(crate) fn key_in_use(node: &str, uses: &str) -> Failure {
     let message = format!(

@@ -14,7 +14,7 @@ use crate::service::cluster::{Alarm, BucketError, RingError};
 pub use access::over_quota;
 pub(crate) use access::{
     bucket_full, change_not_stored, denied, key_in_use, node_removed, own_node_key,
-    upgrade_incomplete, without_contents,
+    shape_before_upgrade, upgrade_incomplete, without_contents,
 };
 pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_missing};
 pub(crate) use find::{

@@ -14,6 +14,7 @@ mod error;
 mod indexes;
 mod properties;
 mod record;
+mod shapes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -141,6 +142,12 @@ impl Buckets {
         }
         let mut record = self.find(name)?.clone();
         let index_count = || self.iter().map(BucketRecord::index_count).sum();
+        let shape_bytes = || {
+            self.iter()
+                .filter_map(BucketRecord::shape)
+                .map(str::len)
+                .sum()
+        };
         match change {
             BucketChange::Set(settings) => record.set_defaults(record.properties().with(settings)?),
             BucketChange::RaiseTerm(term) => record.raise_term(term_above(*term, stamp.wall_ms)),
@@ -152,6 +159,10 @@ impl Buckets {
                 record.create_index_lacking_defaults(index, index_count())?;
             }
             BucketChange::ConfirmDefaults(index) => record.confirm_defaults(index),
+            BucketChange::UniteShape(json) => record.unite_shape(json, shape_bytes())?,
+            BucketChange::ReplaceShape(json) => {
+                record.replace_shape(json.as_deref(), shape_bytes())?;
+            }
             BucketChange::DropIndex(name) => record.drop_index(name),
             BucketChange::Empty(id) | BucketChange::EmptyAcceptingMissingOwners(id) => {
                 record.life.generation = next_generation(&record)?;
@@ -162,6 +173,7 @@ impl Buckets {
             BucketChange::Drop(id) | BucketChange::DropAcceptingMissingOwners(id) => {
                 record.life.is_dropped = true;
                 record.declared = indexes::DeclaredIndexes::default();
+                record.shape = shapes::DeclaredShape::default();
                 record.life.last_request = request_hash(*id);
             }
         }

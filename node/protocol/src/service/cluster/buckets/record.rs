@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
 use super::indexes::DeclaredIndexes;
+use super::shapes::DeclaredShape;
 use super::{BucketProperties, Defaults};
 use crate::mutants::mutant;
 use ring::{BucketId, NodeId, ReplicaCount};
@@ -43,6 +44,9 @@ pub struct BucketRecord {
     /// Format 7 has added this.
     #[serde(default)]
     pub(super) declared: DeclaredIndexes,
+    /// Format 10 has added this.
+    #[serde(default)]
+    pub(super) shape: DeclaredShape,
 }
 
 /// What has become of a bucket since its name was first used.
@@ -108,6 +112,7 @@ impl BucketRecord {
             },
             is_decided: false,
             declared: DeclaredIndexes::default(),
+            shape: DeclaredShape::default(),
         }
     }
 
@@ -257,7 +262,7 @@ impl BucketRecord {
         (
             Reverse((self.progress(), self.is_decided)),
             creation,
-            Reverse((life.revision, &self.declared)),
+            Reverse((life.revision, &self.declared, &self.shape)),
             rest,
         )
     }
@@ -271,11 +276,18 @@ impl BucketRecord {
 /// Leaves out the last fields while they are empty, as 0.7.0 does: digests cover these bytes.
 impl Serialize for BucketRecord {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let has_indexes = self.declared != DeclaredIndexes::default();
+        let has_shape = self.shape != DeclaredShape::default();
+        let has_indexes = has_shape || self.declared != DeclaredIndexes::default();
         let has_decision = has_indexes || self.is_decided;
         let has_life = has_decision || !self.is_plain();
         let has_extension = has_life || !self.extension.is_empty();
-        let optional = [has_extension, has_life, has_decision, has_indexes];
+        let optional = [
+            has_extension,
+            has_life,
+            has_decision,
+            has_indexes,
+            has_shape,
+        ];
         let length = 7 + optional.map(usize::from).iter().sum::<usize>();
         let mut fields = serializer.serialize_tuple(length)?;
         fields.serialize_element(&self.id)?;
@@ -296,6 +308,9 @@ impl Serialize for BucketRecord {
         }
         if has_indexes {
             fields.serialize_element(&self.declared)?;
+        }
+        if has_shape {
+            fields.serialize_element(&self.shape)?;
         }
         fields.end()
     }
