@@ -250,7 +250,9 @@ pub use bucket::documents::{
     Ignorable, Listing, Replace, Save, Within, check_document_size,
 };
 #[doc(hidden)]
-pub use bucket::documents::{FindSource, ListingSource};
+pub use bucket::documents::{
+    FindSource, ListingSource, RecordChange, RecordItem, RecordWrite, compact_json,
+};
 pub use bucket::range_delete::{RangeDelete, RangeDeleted};
 pub use bucket::strong::{
     DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongUpdate, StrongWritten,
@@ -291,11 +293,11 @@ pub use routing::{ClusterMap, NodeInfo};
 pub use unknown_members::Syntax;
 pub use wire::trace::TraceParent;
 pub use wire::{
-    AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
-    BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, FailureCode, Grant,
-    IndexDefinition, IndexMember, IndexOrder, IndexedValue, Inspection, Key, KeyExpiry, KeyPart,
-    Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right, Scope, Siblings,
-    State, Status, ValueOrder, parse_duration,
+    AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, BadShape,
+    Bucket as BucketProperties, BucketDetails, BucketPattern, BucketSetting, Confirmation,
+    Durability, FailureCode, Grant, IndexDefinition, IndexMember, IndexOrder, IndexedValue,
+    Inspection, Key, KeyExpiry, KeyPart, Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId,
+    Outcome, Quota, Right, Scope, Shape, Siblings, State, Status, ValueOrder, parse_duration,
 };
 
 /// Compiles the example of the README.

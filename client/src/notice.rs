@@ -51,6 +51,21 @@ pub enum Notice {
         /// The cause.
         reason: &'static str,
     },
+    /// Two declarations of a bucket's [shape](crate::NewBucket::documents) disagree about some
+    /// fields, which are untyped now.
+    ShapeConflict {
+        /// The bucket's name.
+        bucket: String,
+        /// The paths of the fields.
+        fields: Vec<String>,
+    },
+    /// A bucket was created or confirmed, but the declared shape may not have been stored.
+    ShapeSkipped {
+        /// The bucket's name.
+        bucket: String,
+        /// The error.
+        reason: String,
+    },
 }
 
 /// A part of a type that does not work in a [document](crate::Documents::check).
@@ -127,6 +142,18 @@ impl fmt::Display for Notice {
                 f,
                 "the index {name} of bucket {bucket} is created, but its finds may miss documents: \
                  {reason}"
+            ),
+            Self::ShapeConflict { bucket, fields } => write!(
+                f,
+                "another declaration gives these fields of bucket {bucket} other types, so the \
+                 gateway and the commands do not check them: {}. Once all programs agree, run \
+                 `starling bucket shape {bucket} --remove`, and start one again",
+                fields.join(", ")
+            ),
+            Self::ShapeSkipped { bucket, reason } => write!(
+                f,
+                "bucket {bucket} can be used, but its shape was skipped, so the gateway and the \
+                 commands may not know the types of its fields: {reason}"
             ),
             Self::OtherRegion { home, serving } => write!(
                 f,

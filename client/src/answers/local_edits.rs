@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
 use super::{FieldState, ListItem, MapState, Position, all_owned};
-use wire::{Edit, Kind, Mutation};
+use wire::{Edit, Kind, Mutation, Shape};
 
 impl MapState {
     pub(crate) fn apply(&mut self, edits: &[Edit]) {
@@ -64,6 +64,33 @@ impl MapState {
                     FieldState::Map(map) => map.merge_alias(below, alias),
                     _ => false,
                 })
+            }
+        }
+    }
+
+    /// Returns the document as a reader with this shape sees it: with its fields under their main
+    /// names, and without other kinds beside the kind of a field.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shown_by(&self, shape: &Shape) -> Self {
+        let mut shown = self.clone();
+        shown.fit_to(shape);
+        shown
+    }
+
+    fn fit_to(&mut self, shape: &Shape) {
+        let aliases = self.names().filter(|name| shape.field(name).0 != *name);
+        for alias in Vec::from_iter(aliases.cloned()) {
+            self.merge_alias(&[shape.field(&alias).0.to_vec().into()], &alias);
+        }
+        for (name, states) in &mut self.fields {
+            let (_, shape) = shape.field(name);
+            let has_own_kind = |(kind, _): &(Kind, FieldState)| Some(*kind) == shape.kind();
+            if states.iter().any(has_own_kind) {
+                states.retain(has_own_kind);
+                if let [(_, FieldState::Map(map))] = &mut states[..] {
+                    map.fit_to(shape);
+                }
             }
         }
     }

@@ -7,7 +7,8 @@ use bytes::Bytes;
 
 use super::{WriteInfo, write_info};
 use crate::context::Context;
-use wire::{NO_TTL, State};
+use crate::error::Error;
+use wire::{NO_TTL, Outcome, State};
 
 /// The result of a write that reached enough replicas.
 #[derive(Debug, Clone)]
@@ -75,6 +76,15 @@ impl Batched {
     /// The changed sort keys in order, with their contexts.
     pub fn contexts(&self) -> impl Iterator<Item = (&Bytes, &Context)> {
         self.contexts.iter()
+    }
+
+    /// Returns the result of the lowest sort key.
+    pub(crate) fn into_lowest(self) -> Result<Written, Error> {
+        let Self { contexts, info } = self;
+        match contexts.into_values().next() {
+            Some(context) => Ok(Written { context, info }),
+            None => Err(Error::unexpected(info.node, Outcome::MaybeApplied)),
+        }
     }
 
     write_info!();

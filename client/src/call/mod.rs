@@ -28,6 +28,7 @@ mod round;
 mod run;
 mod seed_regions;
 mod seeds;
+mod shapes;
 mod turns;
 
 use std::collections::BTreeMap;
@@ -75,6 +76,8 @@ pub(crate) struct ClientCore {
     is_background: bool,
     /// Whether keys may be read and written although the seeds lie in several regions.
     accepts_any_region: bool,
+    /// Whether a write must fit the shape of its bucket.
+    applies_shapes: bool,
 }
 
 /// The state that live traffic and background work share.
@@ -118,6 +121,7 @@ pub(crate) struct SharedCore {
     /// Each cleanup task holds this lock for reading.
     cleanups: Arc<tokio::sync::RwLock<()>>,
     turns: turns::Turns,
+    shapes: shapes::KnownShapes,
 }
 
 /// Which owners a client asks.
@@ -183,12 +187,14 @@ impl ClientCore {
             phase: watch::Sender::new(Phase::Connecting(None)),
             cleanups: Arc::default(),
             turns: Mutex::default(),
+            shapes: Mutex::default(),
         });
         Ok(Arc::new(Self {
             shared,
             original: None,
             is_background: false,
             accepts_any_region: false,
+            applies_shapes: false,
         }))
     }
 

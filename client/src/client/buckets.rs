@@ -4,15 +4,19 @@ use std::future::IntoFuture;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::{AdminRequest, Client};
+use crate::bucket::documents::shape_of;
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::OperationFuture;
 use wire::call::Access;
 use wire::{
     Bucket as BucketProperties, BucketChange, BucketDetails, BucketSetting, Confirmation,
-    CreateBucket, KeyExpiry, Kind, Outcome, Request, Response, Sample, SampleRequest, Siblings,
+    CreateBucket, KeyExpiry, Kind, Outcome, Request, Response, Sample, SampleRequest, Shape,
+    Siblings,
 };
 
 /// A bucket to create. Await it to create the bucket.
@@ -25,6 +29,7 @@ pub struct NewBucket {
     /// `None` for the default of the cluster, which a lazy client may not know yet.
     n: Option<u8>,
     timeout: Option<Duration>,
+    shape: Option<Shape>,
 }
 
 /// The size of a bucket at one replica.
@@ -70,6 +75,7 @@ impl Client {
             is_strong: false,
             n: None,
             timeout: None,
+            shape: None,
         }
     }
 
@@ -205,6 +211,23 @@ impl NewBucket {
         self
     }
 
+    /// Creates a bucket of maps for [documents](crate::Documents) of the type `T`, and declares
+    /// their *shape*: how each field merges, and what its reader needs. With a shape, the gateway
+    /// and the commands read and write the documents as plain JSON, and refuse what `T` could not
+    /// read. No Rust program is ever refused because of a shape.
+    ///
+    /// The shape is united with the one that the bucket has, so two releases of a program, or
+    /// several types, can share the bucket. A field about which they disagree becomes untyped.
+    ///
+    /// The call never fails for its shape. A conflict is a [notice](crate::Notice), and so is a
+    /// shape that cannot be stored now: during an upgrade, without a majority of the nodes, or
+    /// without the right `manage`.
+    pub fn documents<T: Serialize + DeserializeOwned>(mut self) -> Self {
+        let known = self.shape.take().into_iter();
+        self.shape = Some(known.fold(shape_of::<T>(), Shape::united));
+        self.kind(Kind::Map)
+    }
+
     /// Creates a bucket of [strong keys and leases](crate::StrongBucket). The only other option of
     /// such a bucket is n.
     pub fn strong(mut self) -> Self {
@@ -287,6 +310,7 @@ impl IntoFuture for NewBucket {
             is_strong,
             n,
             timeout,
+            shape,
         } = self;
         Box::pin(async move {
             wire::validate_bucket_name(&bucket.name)?;
@@ -309,6 +333,11 @@ impl IntoFuture for NewBucket {
                     client
                         .core
                         .change_map(|map| map.with_bucket(bucket.clone()));
+                    if let Some(shape) = shape
+                        && let Some(notice) = client.declare_shape(&bucket.name, &shape).await
+                    {
+                        client.core.listener.report(&notice);
+                    }
                     Ok(bucket)
                 }
                 _ => Err(Error::unexpected(reply.node, Outcome::MaybeApplied)),

@@ -107,7 +107,8 @@ impl NewIndex {
         self.ordered(ValueOrder::Times)
     }
 
-    /// Sets how the values are compared. The default is [`IndexOrder::Text`].
+    /// Sets how the values are compared. The default is [`IndexOrder::Text`], unless the
+    /// [shape](super::NewBucket::documents) of the bucket says that the field holds numbers.
     pub fn order(self, order: IndexOrder) -> Self {
         self.ordered(order.into())
     }
@@ -183,10 +184,15 @@ impl IntoFuture for NewIndex {
             if self.order.is_some() && !self.members.is_empty() {
                 return Err(Error::local(ErrorKind::BadRequest, ORDER_OF_COMPOUND));
             }
+            let mut index = self.definition().map_err(Error::of_field_path)?;
+            if let (IndexedValue::Whole(order), None) = (&mut index.value, self.order) {
+                let client = &self.client;
+                *order = (client.default_order(&self.bucket, &index.name, &index.field)).await?;
+            }
             let creation = IndexCreation {
                 client: &self.client,
                 bucket: &self.bucket,
-                index: self.definition().map_err(Error::of_field_path)?,
+                index,
                 skips_misfits: self.skips_misfits,
                 timeout: self.timeout,
             };

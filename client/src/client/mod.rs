@@ -9,6 +9,7 @@ mod index_creation;
 mod index_survey;
 mod indexes;
 mod quorums;
+mod shapes;
 mod url;
 
 use std::fmt;

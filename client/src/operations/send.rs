@@ -182,6 +182,11 @@ pub(crate) async fn send(
             .iter_mut()
             .for_each(|(_, draft)| draft.set_kind(kind));
     }
+    let edits = drafts.iter().flat_map(|(_, draft)| &draft.edits);
+    let of_fields = Vec::from_iter(edits.filter(|edit| target.client.must_check(edit)));
+    if !of_fields.is_empty() {
+        Box::pin(target.client.check_shape(&target.bucket, &of_fields)).await?;
+    }
     let mut request = request(target, drafts, options)?;
     let sorts: Vec<ByteBuf> = request.items.iter().map(|item| item.sort.clone()).collect();
     // No other caller knows such an id, so the nodes may forget the write once this

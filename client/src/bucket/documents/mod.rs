@@ -11,6 +11,7 @@ mod form;
 mod listing;
 mod mapping;
 pub(crate) mod partition;
+mod records;
 mod refusals;
 mod replace;
 mod rounds;
@@ -42,8 +43,10 @@ pub use edit::{DocumentEdit, Ignorable};
 pub use filter::Filter;
 pub use find::{Find, FindSource};
 pub use listing::{Listing, ListingSource};
-pub use mapping::check_document_size;
+pub(crate) use mapping::shape_of;
+pub use mapping::{check_document_size, compact_json};
 pub use partition::{DocumentBatch, Within};
+pub use records::{RecordChange, RecordItem, RecordWrite};
 pub use replace::Replace;
 pub use save::Save;
 pub use write::DocumentWrite;
@@ -64,7 +67,7 @@ pub use write::DocumentWrite;
 /// }
 ///
 /// # async fn run(client: starling::Client) -> Result<(), starling::Error> {
-/// client.create_bucket("customers").kind(starling::Kind::Map).await?;
+/// client.create_bucket("customers").documents::<Customer>().await?;
 /// let customers = client.documents::<Customer>("customers");
 /// customers.edit("ada", |ada| *ada.cart.entry("milk".into()).or_default() += 2).w(3).await?;
 ///

@@ -46,7 +46,7 @@ impl IntoFuture for Replace {
             let author = Replacement(wanted, self.read);
             let mut subject = DocumentRounds::new(self.target, self.options, None, author);
             match rounds::run(&mut subject, &turn).await?.value {
-                Ending::Applied(written) => Ok(written),
+                Ending::Applied(written) => written.into_lowest(),
                 _ => unreachable!("a replacement never refuses, and has no name"),
             }
         })
@@ -61,9 +61,10 @@ impl Author for Replacement {
         target: &KeyTarget,
         stored: Found<MapState>,
         _: Deadline,
-    ) -> Result<Option<Change>, Error> {
+    ) -> Result<Option<Vec<Change>>, Error> {
         let Self(wanted, read) = self;
-        Change::of_replacement(target, &stored, wanted, *read).map(Some)
+        let change = Change::of_replacement(target, &stored, wanted, *read)?;
+        Ok(Some(vec![change]))
     }
 }
 

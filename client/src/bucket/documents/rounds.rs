@@ -3,7 +3,7 @@
 
 use super::change::Change;
 use super::save::Save;
-use crate::answers::{Found, MapState, ReadAnswer, Written};
+use crate::answers::{Batched, Found, MapState, ReadAnswer};
 use crate::clock::Deadline;
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
@@ -14,13 +14,14 @@ use wire::no_change;
 
 /// Makes the change of one round.
 pub(super) trait Author: Send {
-    /// Returns `None` if nothing is to be written.
+    /// Returns the change of the key that was read, and perhaps those of others with its partition
+    /// key. `None` if nothing is to be written.
     fn change(
         &mut self,
         target: &KeyTarget,
         stored: Found<MapState>,
         deadline: Deadline,
-    ) -> impl Step<Option<Change>>;
+    ) -> impl Step<Option<Vec<Change>>>;
 }
 
 pub(super) struct DocumentRounds<A> {
@@ -43,17 +44,18 @@ impl<A> DocumentRounds<A> {
         }
     }
 
-    fn send(&self, change: Change, deadline: Deadline) -> impl Step<Written> + use<A> {
-        Save::of_options(self.target.clone(), change, self.options.clone()).run(Some(deadline))
+    fn send(&self, changes: Vec<Change>, deadline: Deadline) -> impl Step<Batched> + use<A> {
+        let save = Save::of_batch(self.target.clone(), Ok(changes), self.options.clone());
+        save.run_batch(Some(deadline.left()))
     }
 }
 
 impl<A: Author> Subject for DocumentRounds<A> {
-    type Change = Change;
-    type Written = Written;
+    type Change = Vec<Change>;
+    type Written = Batched;
     type Current = Found<MapState>;
 
-    async fn plan(&mut self, deadline: Deadline) -> Result<Option<Change>, Error> {
+    async fn plan(&mut self, deadline: Deadline) -> Result<Option<Vec<Change>>, Error> {
         let read = Query::of_document(&self.target, ReadAnswer::map);
         let stored = read.with_options(self.r, Some(deadline.left())).await?;
         self.context = (self.options.operation).map(|_| stored.context().clone());
@@ -62,17 +64,17 @@ impl<A: Author> Subject for DocumentRounds<A> {
 
     async fn write(
         &mut self,
-        mut change: Change,
+        mut changes: Vec<Change>,
         deadline: Deadline,
-    ) -> Result<Landed<Written>, Error> {
+    ) -> Result<Landed<Batched>, Error> {
         let is_named = self.options.operation.is_some();
-        if is_named {
+        if let Some(change) = changes.first_mut().filter(|_| is_named) {
             // No other call has these edits, so a node that recognises them has met this call.
             change
                 .edits
                 .push(no_change(&fastrand::u64(..).to_be_bytes()));
         }
-        match self.send(change, deadline).await {
+        match self.send(changes, deadline).await {
             Ok(written) => Ok(Landed::now(written)),
             Err(error) if is_named && error.is_id_used() => Ok(Landed::EARLIER),
             Err(error) => Err(error),
@@ -84,7 +86,7 @@ impl<A: Author> Subject for DocumentRounds<A> {
             return Ok(false);
         };
         let probe = Change::impossible(&self.target.key, context);
-        match self.send(probe, deadline).await {
+        match self.send(vec![probe], deadline).await {
             Err(error) if error.kind() == ErrorKind::NotCurrent => Ok(false),
             // A resent probe would not save anything.
             Err(error) if !error.is_id_used() => Err(error.without_attachment()),

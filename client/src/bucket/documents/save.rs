@@ -89,11 +89,7 @@ impl Save {
     /// Works like [`run_batch`](Self::run_batch), and keeps the context of the lowest sort key.
     pub(super) async fn run(self, deadline: Option<Deadline>) -> Result<Written, Error> {
         let time_left = deadline.map(Deadline::left);
-        let Batched { contexts, info } = self.run_batch(time_left).await?;
-        match contexts.into_values().next() {
-            Some(context) => Ok(Written { context, info }),
-            None => Err(Error::unexpected(info.node, Outcome::MaybeApplied)),
-        }
+        self.run_batch(time_left).await?.into_lowest()
     }
 
     /// `time_left` replaces the timeout for this attempt, but not for a resent write.

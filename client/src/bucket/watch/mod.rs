@@ -123,7 +123,8 @@ impl<T> Watch<T> {
     }
 
     /// Makes a watch of maps report whole keys, however large they are.
-    pub(super) fn without_parts(mut self) -> Self {
+    #[doc(hidden)]
+    pub fn without_parts(mut self) -> Self {
         self.options.reads_large_maps = true;
         self
     }

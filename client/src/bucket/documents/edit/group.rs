@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use super::plan::{Draft, Plan, Terms};
-use crate::answers::{Found, MapState, Written};
+use crate::answers::{Batched, Found, MapState};
 use crate::bucket::documents::change::Change;
 use crate::bucket::documents::rounds::{Author, DocumentRounds};
 use crate::call::Turn;
@@ -48,7 +48,7 @@ enum Report {
     Alone,
 }
 
-pub(super) type EditEnding = Ending<Written, Found<MapState>>;
+pub(super) type EditEnding = Ending<Batched, Found<MapState>>;
 
 struct Group {
     members: Vec<Member>,
@@ -141,7 +141,7 @@ impl Author for Group {
         target: &KeyTarget,
         stored: Found<MapState>,
         deadline: Deadline,
-    ) -> Result<Option<Change>, Error> {
+    ) -> Result<Option<Vec<Change>>, Error> {
         let context = stored.context().clone();
         let mut draft = Draft {
             stored: Arc::new(stored.into_value()),
@@ -167,11 +167,11 @@ impl Author for Group {
         }
         Ok(draft.so_far.map(Arc::unwrap_or_clone).map(|plan| {
             if self.is_exact {
-                return plan.into_exact_change(&target.key, &context);
+                return vec![plan.into_exact_change(&target.key, &context)];
             }
             let mut change = plan.into_tolerant_change(&target.key, &context);
             change.require(self.requirements.clone());
-            change
+            vec![change]
         }))
     }
 }

@@ -17,7 +17,7 @@ pub(super) type Names = &'static [&'static str];
 
 /// A struct, by the name of its type and the names of its fields.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Shape(pub(super) &'static str, pub(super) Names);
+pub(super) struct StructType(pub(super) &'static str, pub(super) Names);
 
 /// Asks whether two names, given by their indexes, belong to one field.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,9 +41,9 @@ pub(super) struct Aliases(pub(super) BTreeMap<Path, Vec<ByteBuf>>);
 type Answers = BTreeMap<Question, Option<&'static str>>;
 
 /// Bounded by the structs that the program declares.
-static ANSWERS: RwLock<BTreeMap<Shape, Answers>> = RwLock::new(BTreeMap::new());
+static ANSWERS: RwLock<BTreeMap<StructType, Answers>> = RwLock::new(BTreeMap::new());
 
-impl Shape {
+impl StructType {
     /// Returns the stored fields, or the next question that the struct has to answer.
     pub(super) fn stored_fields(
         self,

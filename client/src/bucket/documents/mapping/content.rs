@@ -149,8 +149,33 @@ parts! {
     SerializeSeq { serialize_element() }
     SerializeMap { serialize_key() serialize_value() }
     SerializeTuple { serialize_element() }
-    SerializeStruct { serialize_field(name) }
     SerializeTupleStruct { serialize_field() }
     SerializeTupleVariant { serialize_field() }
     SerializeStructVariant { serialize_field(name) }
+}
+
+impl<S: ser::SerializeStruct> ser::SerializeStruct for Relay<'_, S> {
+    type Ok = S::Ok;
+    type Error = S::Error;
+
+    fn serialize_field<T: Serialize + ?Sized>(
+        &mut self,
+        name: Name,
+        value: &T,
+    ) -> Result<(), S::Error> {
+        note(self.1, name);
+        self.0.serialize_field(name, &Relay(value, self.1))
+    }
+
+    /// A caller that takes notes gets every name, and stores nothing.
+    fn skip_field(&mut self, name: Name) -> Result<(), S::Error> {
+        match self.1 {
+            Some(_) => self.0.serialize_field(name, &None::<()>),
+            None => Ok(()),
+        }
+    }
+
+    fn end(self) -> Result<S::Ok, S::Error> {
+        self.0.end()
+    }
 }

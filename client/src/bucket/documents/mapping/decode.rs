@@ -17,7 +17,7 @@ use serde::de::{
 };
 
 use super::Path;
-use super::aliases::{Aliases, Question, Shape};
+use super::aliases::{Aliases, Question, StructType};
 use super::encode::{Fields, encode, field_at, is_indivisible};
 use super::members::repair;
 use super::mismatch::{Mismatch, NEEDS_KIND, NEEDS_WHOLE};
@@ -160,18 +160,18 @@ impl<'a> Source<'a> {
     /// Spends this pass on a question about aliases.
     fn ask<V: Visitor<'a>>(
         self,
-        shape: Shape,
+        asked: StructType,
         question: Question,
         visitor: V,
     ) -> Result<V::Value, Mismatch> {
-        let names = [question.stored, question.other].map(|index| shape.1[index].as_bytes());
+        let names = [question.stored, question.other].map(|index| asked.1[index].as_bytes());
         let mut asking = Asking {
             entries: self.entries(names.into_iter())?,
         };
         let result = visitor.visit_map(&mut asking);
         // Otherwise the first value has failed, or has had a question of its own.
         if asking.is_at_second_name() || result.is_ok() {
-            shape.record_answer(question, result.as_ref().err());
+            asked.record_answer(question, result.as_ref().err());
             self.pass().must_repeat.set(true);
         }
         result
@@ -360,10 +360,10 @@ impl<'de> Deserializer<'de> for Source<'de> {
         }
         let map = self.map()?;
         // A newer program's fields are left out, so that even `deny_unknown_fields` tolerates them.
-        let shape = Shape(type_name::<V::Value>(), fields);
-        let stored = match shape.stored_fields(|name| map.contains(name)) {
+        let declared = StructType(type_name::<V::Value>(), fields);
+        let stored = match declared.stored_fields(|name| map.contains(name)) {
             Ok(stored) => stored,
-            Err(question) => return self.ask(shape, question, visitor),
+            Err(question) => return self.ask(declared, question, visitor),
         };
         let pass = self.pass();
         for field in stored.iter().filter(|field| field.names.len() > 1) {

@@ -40,11 +40,15 @@ mod difference;
 mod edit_list;
 mod encode;
 mod guards;
+mod json;
 mod members;
 mod mismatch;
+mod probe;
 mod reading;
+mod record;
 mod replacement;
 mod search;
+mod shape;
 mod size;
 mod spellings;
 #[cfg(test)]
@@ -53,16 +57,20 @@ mod verify;
 
 pub(super) use blind::{addition, element};
 pub(super) use changes::Rules;
-pub(super) use check::{CANNOT_MERGE, problems};
+pub(super) use check::problems;
 pub(super) use difference::Difference;
 pub(super) use encode::{Fields, encode};
 pub(super) use guards::{Counters, has_register, never_met};
+pub use json::compact_json;
 pub(super) use mismatch::{Mismatch, dotted};
+pub(super) use probe::CANNOT_MERGE;
 pub(super) use reading::{Reader, Reading, decode, read, reader};
+pub(super) use record::{patch, replacement_by_record};
 pub(super) use replacement::replacement;
 pub(super) use search::{
     Criterion, Defaults, DocumentType, FieldView, Selection, Settings, predicate, select,
 };
+pub(crate) use shape::shape_of;
 pub use size::check_document_size;
 pub(super) use size::check_size;
 

@@ -33,27 +33,43 @@ pub(super) fn stored_form(fields: &Fields) -> Result<MapState, Mismatch> {
     Ok(map)
 }
 
-fn replace_map(stored: &MapState, wanted: &Fields, list: &mut EditList) -> Result<(), Mismatch> {
+pub(super) fn replace_map(
+    stored: &MapState,
+    wanted: &Fields,
+    list: &mut EditList,
+) -> Result<(), Mismatch> {
     for name in stored.names() {
         if wanted.get(&name[..]).is_none_or(stores_nothing) {
             list.delete(name);
         }
     }
-    for (name, field) in wanted.iter().filter(|(_, field)| !stores_nothing(field)) {
-        list.within(name, |list| {
-            for (kind, state) in stored.fields_named(name) {
-                match state {
-                    // A grow-only set can only go with its whole name. No struct reads it.
-                    _ if [field.kind(), Kind::GrowSet].contains(kind) => {}
-                    // Deleting the map itself would delete all kinds of this name.
-                    FieldState::Map(map) => map.names().for_each(|name| list.delete(name)),
-                    _ => list.push(*kind, Mutation::Delete),
-                }
-            }
-            replace_field(stored.get(name, field.kind()), field, list)
-        })?;
+    let mut filled = wanted.iter().filter(|(_, field)| !stores_nothing(field));
+    filled.try_for_each(|(name, field)| replace_named(stored, name, field, list))
+}
+
+/// Replaces all fields of one name in a map.
+pub(super) fn replace_named(
+    stored: &MapState,
+    name: &[u8],
+    field: &Field,
+    list: &mut EditList,
+) -> Result<(), Mismatch> {
+    list.within(name, |list| {
+        remove_other_kinds(stored.fields_named(name), field.kind(), list);
+        replace_field(stored.get(name, field.kind()), field, list)
+    })
+}
+
+pub(super) fn remove_other_kinds(stored: &[(Kind, FieldState)], kept: Kind, list: &mut EditList) {
+    for (kind, state) in stored {
+        match state {
+            // A grow-only set can only go with its whole name. No struct reads it.
+            _ if [kept, Kind::GrowSet].contains(kind) => {}
+            // Deleting the map itself would delete all kinds of this name.
+            FieldState::Map(map) => map.names().for_each(|name| list.delete(name)),
+            _ => list.push(*kind, Mutation::Delete),
+        }
     }
-    Ok(())
 }
 
 fn replace_field(
