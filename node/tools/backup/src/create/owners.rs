@@ -50,8 +50,9 @@ impl<'a> Nodes<'a> {
                 all.extend(buckets);
             }
         }
-        // A node may not have heard of a new index. The second sort is stable.
-        all.sort_by_key(|bucket| Reverse(bucket.all_indexes().count()));
+        // A node may not have heard of a new index or field. The second sort is stable.
+        let shape_bytes = |bucket: &BackupBucket| bucket.shape.as_ref().map(String::len);
+        all.sort_by_key(|bucket| Reverse((bucket.all_indexes().count(), shape_bytes(bucket))));
         all.sort_by(|a, b| a.name.cmp(&b.name).then(b.id.cmp(&a.id)));
         all.dedup_by(|a, b| a.name == b.name);
         Ok(all)

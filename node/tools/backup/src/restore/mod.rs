@@ -19,6 +19,7 @@ mod parts;
 mod plan;
 mod revocations;
 mod saved;
+mod shapes;
 mod since;
 mod targets;
 #[cfg(test)]
@@ -143,6 +144,7 @@ impl Restore<'_> {
         for target in self.unfinished() {
             target.prepare(self.client, self.backup.term).await?;
             self.declare_indexes(target).await?;
+            self.declare_shape(target).await?;
         }
         let names: Vec<_> = self
             .targets
