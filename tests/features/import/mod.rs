@@ -13,6 +13,7 @@ mod other_files;
 mod real_files;
 mod records;
 mod runs;
+mod shapes;
 
 use std::path::PathBuf;
 

@@ -147,7 +147,8 @@ impl IntoResponse for Problem {
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let (status, kind) = match error.kind() {
-            ErrorKind::BadRequest => (StatusCode::BAD_REQUEST, "bad_request"),
+            ErrorKind::BadRequest | ErrorKind::Codec => (StatusCode::BAD_REQUEST, "bad_request"),
+            ErrorKind::NotFound => (StatusCode::NOT_FOUND, "not_found"),
             ErrorKind::BadContext => (StatusCode::BAD_REQUEST, "bad_context"),
             ErrorKind::Denied => (StatusCode::FORBIDDEN, "denied"),
             ErrorKind::UnknownBucket => (StatusCode::NOT_FOUND, "unknown_bucket"),

@@ -57,7 +57,7 @@ impl Server {
             listener.with_context(|| format!("the gateway cannot listen on {address}"))?;
         let readiness = Readiness::new(client.has_quorums(|_| true).await);
         let gateway = Arc::new(Gateway {
-            client,
+            client: client.applying_shapes(),
             settings,
             uses_tls,
             credentials: credentials.into(),

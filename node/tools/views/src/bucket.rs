@@ -1,11 +1,14 @@
 //! A bucket as operators see it.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use bytesize::ByteSize;
 use futures_util::{StreamExt, TryStreamExt, future, stream};
-use serde::Serialize;
-use utoipa::ToSchema;
+use serde::{Deserialize, Serialize};
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::{AdditionalProperties, ObjectBuilder, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
 use crate::text::milliseconds;
 use starling::{
@@ -41,6 +44,31 @@ pub struct BucketView {
     pub max_size: Option<u64>,
     /// About how many bytes count towards that limit.
     pub used_size: Option<u64>,
+    /// The shape of its documents.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub shape: Option<ShapeJson>,
+}
+
+/// The JSON of a shape.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ShapeJson(pub serde_json::Value);
+
+impl PartialSchema for ShapeJson {
+    fn schema() -> RefOr<Schema> {
+        ObjectBuilder::new()
+            .description(Some(
+                "A type for each field: see `starling bucket shape --help`.",
+            ))
+            .additional_properties(Some(AdditionalProperties::FreeForm(true)))
+            .into()
+    }
+}
+
+impl ToSchema for ShapeJson {
+    fn name() -> Cow<'static, str> {
+        "Shape".into()
+    }
 }
 
 impl BucketView {
@@ -52,7 +80,7 @@ impl BucketView {
             let details = client.bucket_details(&bucket.name).into_future();
             async move {
                 match future::try_join(ttl, details).await {
-                    Ok((ttl, details)) => Ok(Some(Self::of(&bucket, ttl).with_limit(&details))),
+                    Ok((ttl, details)) => Ok(Some(Self::of(&bucket, ttl).with_details(&details))),
                     Err(error) if GONE.contains(&error.kind()) => Ok(None),
                     Err(error) => Err(error),
                 }
@@ -88,15 +116,17 @@ impl BucketView {
             key_expiry: ttl.key_expiry.map(KeyExpiry::name),
             max_size: None,
             used_size: None,
+            shape: None,
         }
     }
 
-    /// Adds the limit on its size.
+    /// Adds the limit on its size, and its shape.
     #[must_use]
-    pub fn with_limit(self, details: &BucketDetails) -> Self {
+    pub fn with_details(self, details: &BucketDetails) -> Self {
         Self {
             max_size: details.max_size,
             used_size: details.used_size,
+            shape: (details.shape.as_ref()).and_then(|json| serde_json::from_str(json).ok()),
             ..self
         }
     }

@@ -1,9 +1,11 @@
 //! A document as a plain record, which any program can read: a JSON object, or the cells of a row.
 //!
-//! A register holds `36` for both the number and the text. So every register is a string, unless
-//! the caller names its field as one that holds JSON.
+//! A register holds `36` for both the number and the text. So a register is a string, unless the
+//! bucket's shape or the caller says that its field holds JSON.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -11,19 +13,16 @@ use serde_json::value::RawValue;
 use crate::bytes::JsonBytes;
 use crate::column::{column_of, path_of};
 use crate::text::escape;
-use starling::{FieldState, Key, MapState};
-
-/// The member or column with the partition key.
-pub const KEY: &str = "_key";
-/// The member or column with the sort key, unless that is empty.
-pub const SORT: &str = "_sort";
+use starling::wire::{KEY_MEMBER, SORT_MEMBER};
+use starling::{Client, Error, FieldState, Key, Kind, MapState, Shape, State};
 
 /// How documents become records.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct RecordForm {
     /// The paths of the fields that hold JSON, as do all fields below them. In order.
     json_fields: Vec<Vec<String>>,
     has_key: bool,
+    shape: Option<Arc<Shape>>,
 }
 
 /// The members of a record or of an object in it. The key comes first.
@@ -70,13 +69,42 @@ impl RecordForm {
         Self {
             json_fields,
             has_key,
+            shape: None,
         }
+    }
+
+    /// Returns the form of a bucket's records if the bucket has a shape, and so needs no options.
+    pub async fn of_shape(client: &Client, bucket: &str) -> Result<Option<Self>, Error> {
+        let kind = client.topology().bucket(bucket).map(|bucket| bucket.kind);
+        if kind.is_some_and(|kind| kind != Kind::Map) {
+            return Ok(None);
+        }
+        let form = Self::new::<&str>(&[], true)
+            .in_bucket(client, bucket)
+            .await?;
+        Ok(Some(form).filter(|form| form.shape.is_some()))
+    }
+
+    /// Adds the shape of a bucket.
+    pub async fn in_bucket(self, client: &Client, bucket: &str) -> Result<Self, Error> {
+        let shape = client.recent_shape(bucket).await?;
+        Ok(Self { shape, ..self })
+    }
+
+    /// Converts the state of a key; `None` unless that is a document with a record.
+    pub fn record_of_state(&self, key: &Key, state: &State) -> Option<PlainRecord> {
+        let document = MapState::try_from(state.clone()).ok()?;
+        self.record(key, &document)
+            .ok()
+            .filter(|_| !document.is_empty())
     }
 
     /// Converts a document.
     pub fn record(&self, key: &Key, document: &MapState) -> Result<PlainRecord, NoRecord> {
+        let shown = self.shape.as_ref().map(|shape| document.shown_by(shape));
+        let document = shown.as_ref().unwrap_or(document);
         let PlainRecord(mut members) = self.object(&mut Vec::new(), document, false)?;
-        for (name, part) in [(SORT, &key.sort), (KEY, &key.partition)] {
+        for (name, part) in [(SORT_MEMBER, &key.sort), (KEY_MEMBER, &key.partition)] {
             if !self.has_key || part.is_empty() {
                 continue;
             }
@@ -125,7 +153,10 @@ impl RecordForm {
         state: &FieldState,
         is_json: bool,
     ) -> Result<Option<Member>, NoRecord> {
-        let of = |bytes: &starling::Bytes| Member::of(bytes, is_json);
+        let values = self.shape.as_ref().and_then(|it| it.at(path).value_type());
+        let of = |bytes: &starling::Bytes| {
+            Member::of(bytes, is_json || values.is_some_and(|it| it.is_json(bytes)))
+        };
         Ok(match state {
             FieldState::Value(siblings) if siblings.len() > 1 => {
                 return Err(NoRecord::Siblings(column_of(path)));
@@ -143,6 +174,17 @@ impl RecordForm {
             }
             FieldState::Map(map) => Some(Member::Object(self.object(path, map, is_json)?)),
         })
+    }
+}
+
+/// The progress file of an export holds this text. Without a shape it is that of 0.7.0.
+impl fmt::Debug for RecordForm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RecordForm")
+            .field("json_fields", &self.json_fields)
+            .field("has_key", &self.has_key)
+            .finish()?;
+        self.shape.iter().try_for_each(|it| write!(f, " {it}"))
     }
 }
 

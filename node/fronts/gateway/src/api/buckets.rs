@@ -13,8 +13,8 @@ use crate::problem::Problem;
 use crate::rights::Asker;
 use crate::state::Shared;
 use listener::Access;
-use starling::{BucketSetting, BucketTtl};
-use views::bucket::BucketView;
+use starling::{BucketSetting, BucketTtl, Kind, Shape};
+use views::bucket::{BucketView, ShapeJson};
 use views::status::{ClusterStatus, Summary};
 
 /// The output of `starling status --json`, with advice.
@@ -54,6 +54,20 @@ pub(super) struct NewBucket {
     /// `latest`, or how many siblings a value may have.
     siblings: Option<String>,
     sloppy: Option<bool>,
+    /// The shape of its documents, which is united with the one that it has. The default kind is
+    /// then `map`.
+    shape: Option<ShapeJson>,
+}
+
+/// A bucket that exists now.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct CreatedBucket {
+    #[serde(flatten)]
+    bucket: BucketView,
+    /// Says that the shape was skipped, or that some of its fields are untyped after a conflict.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    warning: Option<String>,
 }
 
 /// Returns the state of the cluster.
@@ -104,7 +118,7 @@ pub(super) async fn get_bucket(
     let details = gateway.client.bucket_details(&path.bucket).await?;
     let ttl = gateway.client.bucket_ttl(&path.bucket).await?;
     Ok(Json(
-        BucketView::of(&details.properties, ttl).with_limit(&details),
+        BucketView::of(&details.properties, ttl).with_details(&details),
     ))
 }
 
@@ -114,15 +128,19 @@ pub(super) async fn get_bucket(
     path = "/v1/buckets/{bucket}",
     params(BucketPath),
     request_body = NewBucket,
-    responses((status = 200, description = "The bucket.", body = BucketView)),
+    responses((status = 200, description = "The bucket.", body = CreatedBucket)),
 )]
 pub(super) async fn create_bucket(
     State(gateway): Shared,
     Path(path): Path<BucketPath>,
     Valid(wanted): Valid<NewBucket>,
-) -> Result<Json<BucketView>, Problem> {
+) -> Result<Json<CreatedBucket>, Problem> {
+    let shape = wanted.shape.map(|json| json.0.to_string().parse::<Shape>());
+    let shape = shape.transpose().map_err(Problem::bad_request)?;
     let new = gateway.client.create_bucket(path.bucket);
     let new = match wanted.kind.as_deref() {
+        None | Some("map") if shape.is_some() => new.kind(Kind::Map),
+        Some(_) if shape.is_some() => return Err(Problem::bad_request("only maps have a shape")),
         None => new,
         Some("strong") => new.strong(),
         Some(kind) => new.kind(kind.parse().map_err(Problem::bad_request)?),
@@ -165,5 +183,12 @@ pub(super) async fn create_bucket(
     asked.default = ttl;
     asked.key_expiry = key_expiry;
     let ttl = gateway.client.bucket_ttl(&created.name).await;
-    Ok(Json(BucketView::of(&created, ttl.unwrap_or(asked))))
+    let notice = match &shape {
+        Some(shape) => gateway.client.declare_shape(&created.name, shape).await,
+        None => None,
+    };
+    Ok(Json(CreatedBucket {
+        bucket: BucketView::of(&created, ttl.unwrap_or(asked)),
+        warning: notice.map(|notice| notice.to_string()),
+    }))
 }

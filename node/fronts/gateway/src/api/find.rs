@@ -124,18 +124,21 @@ pub(super) async fn find(
 ) -> Result<Json<FindPage>, Problem> {
     let name = super::indexes::resolve(&gateway.client, &path.bucket, &options.field);
     options.field = name.await?.to_string();
-    let bucket = client_of(&gateway).bucket(path.bucket);
+    let bucket = client_of(&gateway).bucket(&path.bucket);
     let mut page = FindPage::default();
     if let Some(limit) = options.count {
         page.count = Some(options.find(&bucket)?.count(limit).await?);
         return Ok(Json(page));
     }
-    let form = options.form()?;
+    let (records, json_fields) = (options.records, options.json_fields.as_deref());
+    let form = records::form_of_page(&gateway, &path.bucket, records, json_fields, options.no_key);
+    let form = form.await?;
+    let shaped = RecordForm::of_shape(&gateway.client, &path.bucket).await?;
     page.records = form.as_ref().map(|_| Vec::new());
     let mut bytes = 0;
     let mut held = account.map(|account| account.hold(0));
     let add = |key, hit| {
-        bytes += page.add(&key, hit, form.as_ref());
+        bytes += page.add(&key, hit, form.as_ref(), shaped.as_ref());
         held.iter_mut().for_each(|held| held.resize(bytes));
         bytes < PAGE_BYTES
     };
@@ -190,19 +193,6 @@ impl FindOptions {
         Ok(self.r.into_iter().fold(find, Find::r))
     }
 
-    /// Returns the form of the records, if the request asks for those.
-    fn form(&self) -> Result<Option<RecordForm>, Problem> {
-        if self.records == Some(true) {
-            records::form(self.json_fields.as_deref(), self.no_key).map(Some)
-        } else if self.json_fields.is_some() || self.no_key.is_some() {
-            Err(Problem::bad_request(
-                "json_fields and no_key need records=true",
-            ))
-        } else {
-            Ok(None)
-        }
-    }
-
     pub(crate) fn condition(&self) -> Result<Condition, Problem> {
         let encoding = self.encoding.unwrap_or_default();
         let decode = |text: &str| encoding.decode(text).map(ByteBuf::from);
@@ -224,11 +214,20 @@ impl FindOptions {
 
 impl FindPage {
     /// Adds a hit, and returns the size of its JSON.
-    fn add(&mut self, key: &Key, hit: Hit, form: Option<&RecordForm>) -> usize {
+    fn add(
+        &mut self,
+        key: &Key,
+        hit: Hit,
+        form: Option<&RecordForm>,
+        shaped: Option<&RecordForm>,
+    ) -> usize {
         let added = hit.and_then(|found| match form {
             Some(form) => Record::new(form, key, found.into_value())
                 .map(|record| push_measured(self.records.get_or_insert_default(), record)),
-            None => Ok(push_measured(&mut self.entries, entry_of(key, found))),
+            None => Ok(push_measured(
+                &mut self.entries,
+                Entry::new(key.clone(), found, shaped),
+            )),
         });
         match added {
             Ok(bytes) => bytes,
@@ -243,12 +242,6 @@ impl FindPage {
             }
         }
     }
-}
-
-fn entry_of(key: &Key, found: Found<starling::State>) -> Entry {
-    let context = found.context().to_token();
-    let ttl = found.ttl();
-    Entry::new(key, found.into_value(), Some(context), ttl)
 }
 
 fn push_measured<T: Serialize>(items: &mut Vec<T>, item: T) -> usize {

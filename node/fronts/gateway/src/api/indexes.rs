@@ -37,7 +37,7 @@ enum IndexOrder {
     Times,
 }
 
-/// An index to create. The default order is `text`.
+/// An index to create. The default order is `text`, or `numbers` if the bucket's shape says so.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewIndex {
@@ -134,7 +134,11 @@ pub(super) async fn create_index(
         Some(field) => resolve(client, bucket, field).await?,
         None => name.clone(),
     };
-    let index = wanted.into_definition(name, field)?;
+    let has_order = wanted.order.is_some();
+    let mut index = wanted.into_definition(name, field)?;
+    if let (IndexedValue::Whole(order), false) = (&mut index.value, has_order) {
+        *order = (client.default_order(bucket, &index.name, &index.field)).await?;
+    }
     let response = Index::of(&index);
     let creation = IndexCreation {
         client,

@@ -22,6 +22,7 @@ mod session;
 mod strong;
 mod watch;
 mod write;
+mod write_record;
 mod writing;
 
 use std::sync::Arc;
@@ -99,7 +100,11 @@ fn routes() -> (Router<Arc<Gateway>>, utoipa::openapi::OpenApi) {
             write::delete_key
         ))
         .routes(routes!(read::get_raw))
-        .routes(routes!(read::get_record))
+        .routes(routes!(
+            read::get_record,
+            write_record::put_record,
+            write_record::patch_record
+        ))
         .routes(routes!(read::read_keys))
         .routes(routes!(batch::change_keys))
         .routes(routes!(delete_range::delete_range))
@@ -129,6 +134,7 @@ fn routes() -> (Router<Arc<Gateway>>, utoipa::openapi::OpenApi) {
             &mut path.get,
             &mut path.put,
             &mut path.post,
+            &mut path.patch,
             &mut path.delete,
         ]
         .into_iter()
@@ -217,7 +223,8 @@ rather than for each user.
 412 if the key was written, was deleted or has expired since. Together with `Idempotency-Key`, \
 `If-Match` takes exactly one `ETag`.
 - `Idempotency-Key` makes the retries of a change to one key count once, within the nodes' retry \
-window of 15 minutes by default. A different change under the same name gets 422.
+window of 15 minutes by default. A different change under the same name gets 422, but a \
+different record is another write.
 - `Starling-TTL-Ms`, in the response to a read, is the key's remaining time to live.
 - `traceparent` adds the spans of the nodes to your trace.
 - `Retry-After` comes with the statuses 429, 503 and 504.

@@ -11,15 +11,17 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::priority::client_of;
 use super::read::Entry;
+use super::records::{self, Record};
 use super::session::{InSession, bucket_in};
 use super::{BucketPath, KeyPath};
 use crate::forms::{Contents, Encoding, Field, Item, KeyName, Scope};
 use crate::problem::Problem;
 use crate::state::Shared;
 use starling::wire::Filter;
-use starling::{Error, ErrorKind, Key, Keys, Kind, Pager, Scan, Source};
+use starling::{Error, ErrorKind, Found, Key, Keys, Kind, Pager, Scan, Source};
 use views::bytes::JsonBytes;
 use views::filters::Filters;
+use views::record::RecordForm;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -53,6 +55,12 @@ pub(super) struct ScanOptions {
     /// For `scan`: a test that each map must pass, such as `city=Paris`, `name^=Pre`, `age>=18` or
     /// `!rider`, or a JSON array of several.
     filter: Option<String>,
+    /// For `scan`: whether to return plain records in `records`, instead of `entries`.
+    records: Option<bool>,
+    /// With `records`, the fields that hold JSON: paths with commas between them, or a JSON array.
+    json_fields: Option<String>,
+    /// With `records`, whether to leave out `_key` and `_sort`.
+    no_key: Option<bool>,
     /// `next` of the page before, which had the same other parameters.
     cursor: Option<String>,
     /// The most that the page may have; 100 by default.
@@ -73,9 +81,13 @@ pub(super) struct KeyPage {
 }
 
 /// Some keys, in the order of their sort keys. A page may be empty without being the last.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 pub(super) struct ScanPage {
     entries: Vec<Entry>,
+    /// The documents, if the request has asked for plain records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    records: Option<Vec<Record>>,
     /// The cursor of the next page; null at the end.
     next: Option<String>,
 }
@@ -183,14 +195,20 @@ pub(super) async fn scan(
     let partition_key = options.encoding.unwrap_or_default().decode(&path.key)?;
     let kind = gateway.bucket(&path.bucket).await?.kind;
     let scan = bucket_in(&session, &gateway, &path.bucket).scan_states(partition_key, kind);
-    let (entries, next) = options
-        .page(scan, |entry| {
-            let context = entry.read.context().to_token();
-            let ttl = entry.read.ttl();
-            Entry::new(&entry.key, entry.read.into_value(), Some(context), ttl)
-        })
-        .await?;
-    Ok(Json(ScanPage { entries, next }))
+    let (records, json_fields) = (options.records, options.json_fields.as_deref());
+    let form = records::form_of_page(&gateway, &path.bucket, records, json_fields, options.no_key);
+    let mut page = ScanPage::default();
+    if let Some(form) = form.await? {
+        let record =
+            |it: starling::Entry<Found<_>>| Record::new(&form, &it.key, it.read.into_value());
+        let (records, next) = options.page(scan, record).await?;
+        (page.records, page.next) = (Some(records), next);
+    } else {
+        let shaped = RecordForm::of_shape(&gateway.client, &path.bucket).await?;
+        let entry = |it: starling::Entry<_>| Ok(Entry::new(it.key, it.read, shaped.as_ref()));
+        (page.entries, page.next) = options.page(scan, entry).await?;
+    }
+    Ok(Json(page))
 }
 
 /// Reads a set, a list or a map by pages.
@@ -213,6 +231,9 @@ pub(super) async fn get_entries(
     Path(path): Path<KeyPath>,
     Query(options): Query<ScanOptions>,
 ) -> Result<Json<EntryPage>, Problem> {
+    if options.records.or(options.no_key).is_some() || options.json_fields.is_some() {
+        return Err(Problem::bad_request("only a scan returns records"));
+    }
     let key = options
         .encoding
         .unwrap_or_default()
@@ -230,14 +251,16 @@ pub(super) async fn get_entries(
                 ..options
             };
             let (items, next) = options
-                .page(bucket.list(key).scan(), |item| Item::from(&item))
+                .page(bucket.list(key).scan(), |item| Ok(Item::from(&item)))
                 .await?;
             contents.items = Some(items);
             return Ok(Json(EntryPage { contents, next }));
         }
         Kind::Map => {
             let (fields, next) = options
-                .page(bucket.map(key).scan(), |entry| Field::all_of(&entry.fields))
+                .page(bucket.map(key).scan(), |entry| {
+                    Ok(Field::all_of(&entry.fields))
+                })
                 .await?;
             contents.fields = Some(fields.into_iter().flatten().collect());
             return Ok(Json(EntryPage { contents, next }));
@@ -250,7 +273,7 @@ pub(super) async fn get_entries(
             ));
         }
     };
-    let (elements, next) = options.page(elements, JsonBytes::of).await?;
+    let (elements, next) = options.page(elements, |it| Ok(JsonBytes::of(it))).await?;
     contents.elements = Some(elements);
     Ok(Json(EntryPage { contents, next }))
 }
@@ -259,7 +282,7 @@ impl ScanOptions {
     async fn page<T, U: Serialize>(
         &self,
         mut scan: Scan<T>,
-        convert: impl Fn(T) -> U,
+        convert: impl Fn(T) -> Result<U, Problem>,
     ) -> Result<(Vec<U>, Option<String>), Problem> {
         let decode = |text: &Option<String>| {
             text.as_deref()
@@ -286,16 +309,18 @@ impl ScanOptions {
             .cursor
             .iter()
             .fold(scan, |scan, cursor| scan.resume(cursor));
-        let (mut page, mut bytes) = (Vec::new(), 0);
+        let (mut page, mut bytes, mut failed) = (Vec::new(), 0, None);
         let scan = scan.passing(filters(self.filter.as_deref())?);
         let next = fill_page(scan, |entry| {
-            let entry = convert(entry?);
+            let Ok(entry) = convert(entry?).map_err(|problem| failed = Some(problem)) else {
+                return Ok(false);
+            };
             bytes += serde_json::to_vec(&entry).map_or(0, |json| json.len());
             page.push(entry);
             Ok(page.len() < limit && bytes < PAGE_BYTES)
         });
         let next = next.await?;
-        Ok((page, next))
+        failed.map_or(Ok((page, next)), Err)
     }
 }
 

@@ -24,6 +24,7 @@ use crate::state::{Gateway, Shared};
 use listener::Account;
 use starling::{Bucket, BucketProperties, Context, Key, Kind, State as Held};
 use views::bytes::JsonBytes;
+use views::record::RecordForm;
 use views::text::milliseconds;
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -104,6 +105,10 @@ pub(super) struct Entry {
     key: JsonBytes,
     sort: JsonBytes,
     contents: Contents,
+    /// The same as a plain record, if the bucket has a shape.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    record: Option<Record>,
     /// For the header `Starling-Context` of a write that is based on these contents.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -124,20 +129,9 @@ pub(super) struct Entry {
 pub(super) struct RawValue(#[expect(dead_code, reason = "it only describes a body")] Vec<u8>);
 
 impl Entry {
-    pub(super) fn new(
-        key: &Key,
-        state: Held,
-        context: Option<String>,
-        ttl: Option<Duration>,
-    ) -> Self {
-        Self {
-            key: JsonBytes::of(&key.partition),
-            sort: JsonBytes::of(&key.sort),
-            contents: state.into(),
-            context,
-            version: None,
-            ttl_ms: ttl.map(milliseconds),
-        }
+    /// `shaped` is the form of the bucket's records, if the bucket has a shape.
+    pub(super) fn new(key: Key, found: starling::Found<Held>, shaped: Option<&RecordForm>) -> Self {
+        Found::of_mergeable(key, found).into_entry(shaped)
     }
 }
 
@@ -177,7 +171,8 @@ pub(super) async fn get_key(
     Query(options): Query<ReadOptions>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let show = |found: Found| Ok(Json(found.into_entry()).into_response());
+    let shaped = RecordForm::of_shape(&gateway.client, &path.bucket).await?;
+    let show = |found: Found| Ok(Json(found.into_entry(shaped.as_ref())).into_response());
     read(&gateway, &session, &path, &options, &headers, show).await
 }
 
@@ -241,9 +236,9 @@ pub(super) async fn get_raw(
 
 /// Reads a document as a plain record.
 ///
-/// Registers are strings, unless `json_fields` names them. 404 if the document does not exist. 409
-/// if it is no plain record, for instance because a field has siblings. Counters are JSON numbers
-/// here, which JavaScript rounds above 2^53.
+/// A register is a string, unless the bucket's shape gives it another type or `json_fields` names
+/// it. 404 if the document does not exist. 409 if it is no plain record, for instance because a
+/// field has siblings. Counters are JSON numbers here, which JavaScript rounds above 2^53.
 #[utoipa::path(
     get,
     path = "/v1/buckets/{bucket}/keys/{key}/record",
@@ -276,7 +271,8 @@ pub(super) async fn get_record(
     Query(options): Query<RecordOptions>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let form = records::form(options.json_fields.as_deref(), options.no_key)?;
+    let json_fields = options.json_fields.as_deref();
+    let form = records::form(&gateway, &path.bucket, json_fields, options.no_key).await?;
     let options = ReadOptions {
         sort: options.sort,
         encoding: options.encoding,
@@ -320,12 +316,13 @@ pub(super) async fn read_keys(
     });
     let keys = keys.collect::<Result<Vec<_>, Problem>>()?;
     let bucket = gateway.bucket(&path.bucket).await?;
+    let shaped = RecordForm::of_shape(&gateway.client, &path.bucket).await?;
     let mut reads = fetch_all(&gateway, &session, &bucket, keys, quorum).await;
     let mut entries = Vec::new();
     let mut bytes = 0;
     let mut held = account.map(|account| account.hold(0));
     while let Some(found) = reads.try_next().await? {
-        let entry = found.into_entry();
+        let entry = found.into_entry(shaped.as_ref());
         bytes += serde_json::to_vec(&entry).map_or(0, |json| json.len());
         held.iter_mut().for_each(|held| held.resize(bytes));
         if bytes > MAX_ANSWER {
@@ -475,11 +472,15 @@ impl Found {
         }
     }
 
-    fn into_entry(self) -> Entry {
-        let context = self.context.map(|context| context.to_token());
+    fn into_entry(self, shaped: Option<&RecordForm>) -> Entry {
         Entry {
+            key: JsonBytes::of(&self.key.partition),
+            sort: JsonBytes::of(&self.key.sort),
+            record: Record::beside(shaped, &self.key, &self.state),
+            contents: self.state.into(),
+            context: self.context.map(|context| context.to_token()),
             version: self.version.map(|version| version.to_string()),
-            ..Entry::new(&self.key, self.state, context, self.ttl)
+            ttl_ms: self.ttl.map(milliseconds),
         }
     }
 }

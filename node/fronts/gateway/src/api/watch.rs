@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::priority::client_of;
+use super::records::Record;
 use super::schema::Valid;
 use super::session::ROOM;
 use super::{BucketPath, header};
@@ -29,6 +30,7 @@ use crate::state::{Gateway, Shared};
 use ring::QBits;
 use starling::{Changes, Event, Kind, Watch};
 use views::bytes::{JsonBytes, hex};
+use views::record::RecordForm;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -76,6 +78,10 @@ pub(super) struct WatchEvent {
     key: Option<JsonBytes>,
     sort: Option<JsonBytes>,
     contents: Option<Contents>,
+    /// The same as a plain record, if the bucket had a shape when the stream began.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    record: Option<Record>,
     /// For a write that is based on these contents.
     context: Option<String>,
     /// When all of the key expires, in milliseconds since the Unix epoch.
@@ -150,6 +156,10 @@ pub(super) async fn watch(
         .ok_or_else(full)?;
     let last_id = header(&headers, "last-event-id")?;
     let mut watch = options.watch(&gateway, &path.bucket, last_id).await?;
+    let shaped = RecordForm::of_shape(&gateway.client, &path.bucket).await?;
+    if shaped.is_some() {
+        watch = watch.without_parts();
+    }
     let opening = sse::Event::default().id(last_id.unwrap_or(START_OVER));
     // Other snapshots begin with a reset by themselves.
     let mut owes_reset = last_id == Some(START_OVER) && options.sort.is_some();
@@ -161,13 +171,14 @@ pub(super) async fn watch(
     let first = first.transpose()?.flatten();
     let has_ids = options.key.is_some();
     let mut events = move |changes: Changes, is_caught_up| {
-        let reset =
-            std::mem::take(&mut owes_reset).then(|| convert(changes.partition(), Event::Reset));
-        Vec::from_iter(
-            reset
-                .into_iter()
-                .chain(events(changes, is_caught_up, has_ids)),
-        )
+        let reset = std::mem::take(&mut owes_reset)
+            .then(|| convert(changes.partition(), Event::Reset, None));
+        Vec::from_iter(reset.into_iter().chain(events(
+            changes,
+            is_caught_up,
+            has_ids,
+            shaped.as_ref(),
+        )))
     };
     let first = first.map(|changes| events(changes, watch.is_caught_up()));
     let rest = stream::unfold(
@@ -323,7 +334,12 @@ async fn saved(gateway: &Gateway, watched: &str, checkpoint: &str) -> Result<Vec
     Ok(cursors.collect())
 }
 
-fn events(changes: Changes, is_caught_up: bool, has_ids: bool) -> Vec<sse::Event> {
+fn events(
+    changes: Changes,
+    is_caught_up: bool,
+    has_ids: bool,
+    shaped: Option<&RecordForm>,
+) -> Vec<sse::Event> {
     let partition = changes.partition();
     let cursor = changes.cursor();
     let position = WatchPosition {
@@ -339,12 +355,12 @@ fn events(changes: Changes, is_caught_up: bool, has_ids: bool) -> Vec<sse::Event
     let position = event("position", &position).id(id);
     let events = changes.into_events().into_iter();
     events
-        .map(|event| convert(partition, event))
+        .map(|event| convert(partition, event, shaped))
         .chain([position])
         .collect()
 }
 
-fn convert(partition: u32, change: Event) -> sse::Event {
+fn convert(partition: u32, change: Event, shaped: Option<&RecordForm>) -> sse::Event {
     let mut data = WatchEvent {
         partition,
         ..WatchEvent::default()
@@ -359,6 +375,7 @@ fn convert(partition: u32, change: Event) -> sse::Event {
             let since = expires.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
             data.expires_ms = since.and_then(|since| since.as_millis().try_into().ok());
             data.context = context.map(|context| context.to_token());
+            data.record = Record::beside(shaped, &key, &value);
             ("changed", key, None, Some(value))
         }
         Event::Removed { key } => ("removed", key, None, None),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -110,7 +110,7 @@ pub(super) enum Ttl {
     After(Duration),
 }
 
-/// Sets the options of a [`Writing`] on a `Write` or a `Batch`, which share no trait.
+/// Sets the options of a [`Writing`] on one of the client's writes, which share no trait.
 macro_rules! with_options {
     ($write:expr, $writing:expr) => {{
         let mut write = match $writing.ttl {
@@ -137,6 +137,20 @@ macro_rules! with_options {
     }};
 }
 pub(super) use with_options;
+
+impl Written {
+    /// Returns the answer to the write of a record, which has no context if it was a repetition.
+    pub(super) fn of_record(context: Option<&Context>) -> Response {
+        let context = context.map(Context::to_token);
+        let header = AppendHeaders(context.clone().map(|context| (CONTEXT, context)));
+        let body = Self {
+            repeated: context.is_none(),
+            context,
+            ..Self::default()
+        };
+        (header, Json(body)).into_response()
+    }
+}
 
 impl<'a> Writing<'a> {
     pub(super) async fn new(

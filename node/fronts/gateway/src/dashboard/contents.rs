@@ -117,7 +117,7 @@ impl Extent {
         }
     }
 
-    fn value(&self, bytes: &[u8]) -> Markup {
+    pub(super) fn value(&self, bytes: &[u8]) -> Markup {
         let indented = json::indented(bytes);
         self.text(indented.as_ref().map_or(bytes, String::as_bytes))
     }

@@ -18,6 +18,7 @@ use starling::{BucketProperties, Error, Inspection, Key, Kind, State};
 use views::Style;
 use views::bucket::BucketKind;
 use views::clock::wall;
+use views::record::RecordForm;
 use views::text::{format_age, format_ttl, milliseconds, path_text, quantity};
 
 /// The state of a key that exists, and the time that it has left.
@@ -44,7 +45,9 @@ pub(super) async fn show(
             false => Ok(None),
         }
     };
-    let (stored, below) = tokio::join!(read(gateway, bucket, key, r), below);
+    let shaped = RecordForm::of_shape(&gateway.client, &bucket.name);
+    let (stored, below, shaped) = tokio::join!(read(gateway, bucket, key, r), below, shaped);
+    let shaped = shaped?;
     let only_has_sort_keys = matches!((&stored, &below), (Ok(None), Ok(Some(_))));
     Ok(html! {
         section.card {
@@ -65,7 +68,7 @@ pub(super) async fn show(
             }
             @match stored {
                 Ok(Some((state, ttl))) => {
-                    (contents(bucket, state, extent))
+                    (contents(bucket, shaped.as_ref(), key, state, extent))
                     @if let Some(ttl) = ttl { p.muted { "Expires in " (format_ttl(ttl)) } }
                 },
                 Ok(None) if only_has_sort_keys => p { "Everything here has a sort key." },
@@ -121,7 +124,13 @@ fn absence_note(bucket: &BucketProperties) -> &'static str {
     }
 }
 
-fn contents(bucket: &BucketProperties, state: State, extent: &Extent) -> Markup {
+fn contents(
+    bucket: &BucketProperties,
+    shaped: Option<&RecordForm>,
+    key: &Key,
+    state: State,
+    extent: &Extent,
+) -> Markup {
     if matches!(extent, Extent::Whole) && state.size() > MAX_WHOLE {
         return failure(TOO_LARGE);
     }
@@ -129,7 +138,12 @@ fn contents(bucket: &BucketProperties, state: State, extent: &Extent) -> Markup 
     if let Some(value) = of_front.and_then(RedisContents::of_state) {
         return extent.as_in_redis(&value);
     }
-    extent.contents(&state.into())
+    let record = shaped.and_then(|form| form.record_of_state(key, &state));
+    let with_kinds = extent.contents(&state.into());
+    match record.and_then(|record| serde_json::to_vec(&record).ok()) {
+        Some(json) => html! { (extent.value(&json)) h3 { "Fields as stored" } (with_kinds) },
+        None => with_kinds,
+    }
 }
 
 fn replica(replica: &ReplicaState, extent: &Extent) -> Markup {

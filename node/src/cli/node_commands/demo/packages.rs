@@ -75,6 +75,7 @@ pub(super) async fn import(
             is_permanent: false,
             bucket_ttl: starling::BucketTtl::default(),
             is_strong: false,
+            shape: None,
         };
         import_into(client, &file, plan, steps).await?;
     }

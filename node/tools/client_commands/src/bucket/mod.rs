@@ -1,12 +1,13 @@
 //! `starling bucket`: creates, shows, changes, empties and drops buckets.
 
 mod defaults;
+pub(crate) mod shape;
 mod show;
 
 use std::io::{self, IsTerminal};
 
 use anyhow::ensure;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{ArgPredicate, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
 use super::confirmation::report_change;
@@ -14,9 +15,10 @@ use super::exit::{Exit, UsageError};
 use super::output::Output;
 use defaults::DefaultOptions;
 use ring::{NodeId, ReplicaCount};
+use shape::ShapeOptions;
 use starling::{
     AdminRequest, BucketDetails, BucketProperties, BucketSetting, BucketTtl, Client, Confirmation,
-    KeyExpiry, NewBucket, Siblings,
+    KeyExpiry, Kind, NewBucket, Shape, Siblings,
 };
 use views::bucket::{BucketKind, BucketView};
 use views::report::ClusterReport;
@@ -52,6 +54,7 @@ pub enum BucketCommand {
         name: String,
         /// The kind of data that its keys hold. It cannot be changed later.
         #[arg(long, value_parser = kind_parser(), default_value = "value")]
+        #[arg(default_value_if("shape", ArgPredicate::IsPresent, "map"))]
         kind: BucketKind,
         /// Replicas of each key, 1 to 7; the cluster's default if omitted. It cannot be changed
         /// later.
@@ -62,6 +65,10 @@ pub enum BucketCommand {
         /// changed later.
         #[arg(long, value_name = "fixed|renewed")]
         key_expiry: Option<KeyExpiry>,
+        /// Declare the shape of its documents, from a file as for `bucket shape`. It is united with
+        /// the shape that the bucket has.
+        #[arg(long, value_name = "FILE", value_parser = shape::read_shape)]
+        shape: Option<Shape>,
         /// Its defaults.
         #[command(flatten)]
         defaults: DefaultOptions,
@@ -90,10 +97,26 @@ pub enum BucketCommand {
         #[arg(long)]
         accept_data_loss: bool,
     },
+    /// Show, replace or remove the shape of a bucket's documents. No document is changed.
+    ///
+    /// With a shape, the gateway and the commands give records their types, and refuse a write that
+    /// does not fit. A Rust program declares its shape at every start. As JSON, a shape is an
+    /// object with a type for each field:
+    ///
+    /// A register is "text", "json", "boolean", "number", "integer", ["integer", LEAST, MOST] or
+    /// ["enum", "Unit", {"WithData": "json"}].
+    ///
+    /// The merging kinds are "counter", "max", "min", "flag", "disable-flag", ["set", TYPE] and
+    /// ["list", TYPE].
+    ///
+    /// A nested map is an object of fields, or {"*": ENTRY} if its names are data. Add "*names":
+    /// TYPE for names that are not text. ["alias", NAME] is an old name of a field, and "untyped" a
+    /// field about which two declarations disagree.
+    Shape(ShapeOptions),
     /// Delete all keys of a bucket, and keep the bucket. This cannot be undone.
     ///
-    /// The bucket keeps its defaults and the definitions of its indexes. Disk space is freed in the
-    /// background. Earlier contexts and cursors are refused afterwards.
+    /// The bucket keeps its defaults, its shape and the definitions of its indexes. Disk space is
+    /// freed in the background. Earlier contexts and cursors are refused afterwards.
     ///
     /// This needs a majority of the owners of every partition, which is both owners with --n 2.
     /// Operation ids from before the command count as new, so a retry can write its key again.
@@ -140,8 +163,13 @@ impl BucketCommand {
                 kind,
                 n,
                 key_expiry,
+                shape,
                 defaults,
             } => {
+                if shape.is_some() && kind != BucketKind::Of(Kind::Map) {
+                    let why = "only maps have a shape; nothing was created: leave out --kind";
+                    return Err(UsageError(why.to_owned()).into());
+                }
                 let mut bucket = kind.create(client, &name);
                 if let Some(n) = n {
                     bucket = bucket.n(n);
@@ -155,6 +183,9 @@ impl BucketCommand {
                     .copied()
                     .fold(bucket, NewBucket::setting)
                     .await?;
+                if let Some(shape) = &shape {
+                    shape::declare(client, &name, shape, output).await?;
+                }
                 note_kept_defaults(client, &bucket.name, &settings, output).await;
                 note_weaknesses(client, &bucket, output);
                 note_missing_voters(client, &bucket, output).await;
@@ -175,6 +206,7 @@ impl BucketCommand {
                 show::list(&BucketView::load(client, buckets).await?, output)
             }
             Self::Show { name } => show::details(client, &name, output).await,
+            Self::Shape(options) => options.run(client, output).await,
             Self::Set {
                 name,
                 defaults,

@@ -19,7 +19,7 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
         size
     });
     let bucket = BucketView::of(&details.properties, client.bucket_ttl(name).await?);
-    let bucket = &bucket.with_limit(&details);
+    let bucket = &bucket.with_details(&details);
     let indexes = client.indexes(name).await?;
     if output.is_json() {
         let size = size.as_ref().ok();
@@ -62,6 +62,9 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
             .zip(cells(bucket))
             .chain(others)
             .chain(limit)
+            .chain(
+                (details.shape).map(|_| ("shape", format!("see `starling bucket shape {name}`"))),
+            )
             .chain(indexes.into_iter().map(index_line))
         {
             output.line(format_args!("{:<12}{text}", what.to_lowercase()))?;

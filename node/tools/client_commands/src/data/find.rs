@@ -9,10 +9,10 @@ use super::CommandEnv;
 use super::options::FilterOptions;
 use super::scan::{entry_json, key_text, labelled_lines, next_entry, print_cursor};
 use crate::exit::Exit;
-use crate::record_options::{RecordOptions, plain_record};
+use crate::record_options::{RecordOptions, print_record};
 use crate::terminal::Content;
 use starling::wire::Condition;
-use starling::{ErrorKind, Find, Found, MapState, State};
+use starling::{ErrorKind, Find, Found, State};
 use views::index_path::IndexPath;
 use views::members::Members;
 
@@ -80,20 +80,13 @@ impl FindOptions {
             }
             return Ok(Exit::Done);
         }
-        let form = self.records.form();
+        let form = self.records.form(&env.client, &self.bucket).await?;
         let mut exit = Exit::Done;
         for _ in 0..self.limit.unwrap_or(u64::MAX) {
             match next_entry(&mut find).await {
                 Ok(None) => break,
                 Ok(Some(hit)) if let Some(form) = &form => {
-                    let document = MapState::try_from(hit.read.into_value())?;
-                    match plain_record(form, &hit.key, &document) {
-                        Ok(record) => output.json(&record)?,
-                        Err(error) => {
-                            output.note(format_args!("warning: a map is left out: {error:#}"));
-                            exit = Exit::Failed;
-                        }
-                    }
+                    exit = exit.max(print_record(form, hit, output)?);
                 }
                 Ok(Some(hit)) if output.is_json() => output.json(&entry_json(&hit))?,
                 Ok(Some(hit)) => {

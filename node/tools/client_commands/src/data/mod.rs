@@ -142,6 +142,7 @@ impl DataCommand {
         request: &RequestOptions,
         output: Output,
     ) -> anyhow::Result<Exit> {
+        let client = &client.applying_shapes();
         let path = request.session.as_ref();
         let file = path.map(|path| SessionFile::open(client, path));
         let file = file.transpose()?;

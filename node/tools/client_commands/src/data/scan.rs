@@ -9,6 +9,7 @@ use super::options::{FilterOptions, RangeOptions};
 use super::render::{lines, state_json};
 use super::{CommandEnv, kind_of};
 use crate::exit::Exit;
+use crate::record_options::{RecordOptions, print_record};
 use crate::terminal::Content;
 use crate::text::bytes_json;
 use starling::wire::State;
@@ -30,6 +31,8 @@ pub enum ScanCommand {
         filters: FilterOptions,
         #[command(flatten)]
         page: RangeOptions,
+        #[command(flatten)]
+        records: RecordOptions,
     },
     /// List the keys of a bucket, in no particular order.
     ///
@@ -65,11 +68,22 @@ impl ScanCommand {
                 partition,
                 filters,
                 page,
+                records,
             } => {
                 let kind = kind_of(&env.client, &bucket).await;
                 let scan = env.bucket(&bucket).scan_states(partition, kind);
-                let scan = filters.apply(page.apply(env, scan));
-                print_scan(env, scan, page.scan.limit, entry_json, entry_lines).await
+                let mut scan = filters.apply(page.apply(env, scan));
+                let Some(form) = records.form(&env.client, &bucket).await? else {
+                    return print_scan(env, scan, page.scan.limit, entry_json, entry_lines).await;
+                };
+                let mut exit = Exit::Done;
+                for _ in 0..page.scan.limit.unwrap_or(u64::MAX) {
+                    let Some(entry) = next_entry(&mut scan).await? else {
+                        break;
+                    };
+                    exit = exit.max(print_record(&form, entry, env.output)?);
+                }
+                Ok(exit.max(print_cursor(env, scan.cursor())?))
             }
             Self::Keys {
                 bucket,

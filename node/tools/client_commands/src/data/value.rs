@@ -95,7 +95,7 @@ impl ValueCommand {
                 records,
                 options,
                 ..
-            } if let Some(form) = records.form() => {
+            } if let Some(form) = records.form(&env.client, &target.key.bucket).await? => {
                 read::run_record(env, &target, &form, &options).await
             }
             Self::Get {

@@ -10,9 +10,9 @@ use futures_util::{Stream, TryStreamExt};
 
 use super::formulas::ESCAPED_CELLS;
 use super::table::{self, Lines, TableFormat};
-use starling::wire::{Held, ListedKey};
+use starling::wire::{Held, KEY_MEMBER, ListedKey, SORT_MEMBER};
 use starling::{Bucket, Error, Key, MapState, OuterRetries};
-use views::record::{KEY, RecordForm, SORT};
+use views::record::RecordForm;
 
 /// How documents become lines.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl DocumentLines {
             "a document has the field {ESCAPED_CELLS}, which in a table names the escaped cells; \
              {NOT_EXPORTED}: use --format jsonl"
         );
-        let of_key = [KEY, SORT].map(|name| columns.take(name));
+        let of_key = [KEY_MEMBER, SORT_MEMBER].map(|name| columns.take(name));
         self.columns = of_key.into_iter().flatten().chain(columns).collect();
         Ok(has_formula || self.columns.iter().any(|name| table.runs(name.as_bytes())))
     }

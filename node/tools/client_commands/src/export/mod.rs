@@ -155,7 +155,7 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
     let by_name = || Format::from_name(&inner_name(options.output.as_deref()?)).ok();
     let format = options.format.or_else(by_name).unwrap_or(Format::Jsonl);
     let table = options.table(format)?;
-    let form = options.records.form();
+    let form = options.records.form(client, name).await?;
     if form.is_some() && kind != Kind::Map {
         bail!(UsageError(format!(
             "--records is only for documents, and bucket {name} has kind {kind}; nothing was \

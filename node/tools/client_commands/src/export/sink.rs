@@ -22,9 +22,9 @@ use crate::progress_file::{JobLock, progress_path};
 use crate::terminal::Content;
 use atomic_file::{FileAccess, replace_file};
 use starling::Kind;
+use starling::wire::KEY_MEMBER;
 use views::clock::Stopwatch;
 use views::generation::Generation;
-use views::record::KEY;
 
 /// Writes the lines of an export.
 pub(super) struct Sink {
@@ -315,7 +315,8 @@ fn is_export(file: &File, path: &Path) -> io::Result<bool> {
     let mut headings = headings.peekable();
     let has_kind = |(_, name)| line.contains(&format!(r#","kind":"{name}""#));
     let is_json = line.starts_with(r#"{"key":"#) && Kind::ALL.into_iter().any(has_kind);
-    let is_record = line.starts_with(&format!(r#"{{"{KEY}":"#)) || headings.peek() == Some(&KEY);
+    let is_record =
+        line.starts_with(&format!(r#"{{"{KEY_MEMBER}":"#)) || headings.peek() == Some(&KEY_MEMBER);
     Ok(is_json || is_record || headings.take(COLUMNS.len()).eq(COLUMNS))
 }
 

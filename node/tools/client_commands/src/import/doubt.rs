@@ -29,6 +29,8 @@ pub(super) enum Doubt {
     MixedTypes,
     /// An index of the bucket would skip values. They are stored, but the index omits them.
     SkippedValues,
+    /// Fields of exported records may have been counters, sets or the like. They become registers.
+    Registers,
 }
 
 /// A doubt about one file.
@@ -64,6 +66,7 @@ impl Doubt {
             Self::Notation => "take the cells as they are written",
             Self::MixedTypes => "import them without their types",
             Self::SkippedValues => "store values that no find returns",
+            Self::Registers => "store them as registers",
         };
         let value = self.to_possible_value();
         let name = value.as_ref().map_or("", |value| value.get_name());

@@ -14,7 +14,7 @@
 //! | `plan`, `document` | from a record to a write |
 //! | `precheck`, `remarks`, `doubt` | the check before the first write |
 //! | `dialect`, `duplicates`, `notation`, `spellings`, `total` | what that check looks for |
-//! | `indexes` | the values that an index would skip, which that check refuses too |
+//! | `indexes`, `kinds` | the values that an index would skip, or that do not fit the shape |
 //! | `run`, `write` | the loop, and one write |
 //! | `windows`, `loading`, `load` | which values form loads, the loop for them, and one load |
 //! | `progress`, `finished`, `generation` | what is imported, and whether the bucket still has it |
@@ -33,6 +33,7 @@ mod generation;
 mod header;
 mod indexes;
 mod json;
+mod kinds;
 mod load;
 mod loading;
 mod names;
@@ -53,6 +54,7 @@ mod windows;
 mod write;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
@@ -65,6 +67,7 @@ use super::output::Output;
 use super::progress_file::progress_path;
 use super::redis::keys::Database;
 use crate::bucket::kind_parser;
+use crate::bucket::shape::{self, read_shape};
 pub use crate::format::Format;
 use document::DocumentOptions;
 pub use document::DocumentSpec;
@@ -74,7 +77,7 @@ use redis_front::Existing;
 use remarks::Remarks;
 pub use run::{Import, ImportSummary};
 pub use source::SourceFile;
-use starling::{BucketProperties, BucketTtl, Client, Kind, Siblings};
+use starling::{BucketProperties, BucketTtl, Client, Kind, Shape, Siblings};
 use views::bucket::BucketKind;
 use views::text::{group_digits, per_second, quantity, seconds};
 
@@ -110,6 +113,10 @@ pub struct ImportOptions {
     value_field: Option<String>,
     #[command(flatten)]
     document: DocumentOptions,
+    /// For documents: declare the shape in this file, as `bucket create --shape` does. The shape of
+    /// the bucket gives each field its kind, and every record must fit it.
+    #[arg(long, value_name = "FILE", value_parser = read_shape)]
+    shape: Option<Shape>,
     /// For values: read each key first and replace what it has, instead of adding a sibling.
     #[arg(long)]
     replace: bool,
@@ -175,7 +182,7 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     let properties = find_bucket(client, &options).await;
     let existing = properties.as_ref().map(BucketKind::of);
     let keeps_latest = properties.is_some_and(|bucket| bucket.siblings == Siblings::Latest);
-    let kind = match (existing, options.kind) {
+    let kind = match (existing, options.wanted_kind()) {
         (Some(existing), Some(requested)) if existing != requested => {
             let bucket = &options.bucket;
             bail!("bucket {bucket} has kind {existing}, not {requested}; nothing was imported")
@@ -199,15 +206,24 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     let bucket = options.bucket.clone();
     let file = options.file.clone();
     let max_errors = options.max_errors;
+    let declared = options.shape.clone();
     let mut import = options.into_import(source, kind)?;
     if existing.is_some() {
         import.plan.bucket_ttl = client.bucket_ttl(&bucket).await?;
+        import.plan.shape = client.shape(&bucket).await?;
+    }
+    if let Some(declared) = declared.clone() {
+        let known = import.plan.shape.map(Arc::unwrap_or_clone).into_iter();
+        import.plan.shape = Some(Arc::new(known.fold(declared, Shape::united)));
     }
     let progress_file = import.progress.clone();
     let _lock = progress_file.as_deref().map(progress::lock).transpose()?;
     let mut prepared = import.prepare(client).await?;
     if existing.is_none() {
         kind.create(client, &bucket).await?;
+    }
+    if let Some(declared) = &declared {
+        shape::declare(client, &bucket, declared, output).await?;
     }
     let remarks = prepared.remarks().clone();
     // A bucket that keeps only the latest value gets no siblings from a repetition.
@@ -245,7 +261,7 @@ async fn find_bucket(client: &Client, options: &ImportOptions) -> Option<BucketP
         if let Ok(Some(bucket)) = client.find_bucket(&options.bucket).await {
             return Some(bucket);
         }
-        if options.kind.is_some() || options.is_exported() {
+        if options.wanted_kind().is_some() || options.is_exported() {
             return None;
         }
         tokio::time::sleep(PAUSE).await;
@@ -263,6 +279,11 @@ impl ImportOptions {
         })
     }
 
+    fn wanted_kind(&self) -> Option<BucketKind> {
+        let of_shape = self.shape.as_ref().map(|_| BucketKind::Of(Kind::Map));
+        self.kind.or(of_shape)
+    }
+
     /// Whether the file is an export, whose records contain their keys and kinds.
     fn is_exported(&self) -> bool {
         self.key_field.is_none() && self.key_template.is_none()
@@ -276,10 +297,10 @@ impl ImportOptions {
                 "-w, --durability and --ttl do not apply to strong keys; nothing was imported";
             return Err(UsageError(why.to_owned()).into());
         }
-        if !self.document.is_empty() && kind != Kind::Map {
+        if (!self.document.is_empty() || self.shape.is_some()) && kind != Kind::Map {
             return Err(UsageError(format!(
-                "--counter-field, --set-field and --whole-field are only for documents; nothing \
-                 was imported: use a bucket of kind map, not {kind}"
+                "--counter-field, --set-field, --whole-field and --shape are only for documents; \
+                 nothing was imported: use a bucket of kind map, not {kind}"
             ))
             .into());
         }
@@ -326,6 +347,7 @@ impl ImportOptions {
                 is_permanent: self.no_ttl,
                 bucket_ttl: BucketTtl::default(),
                 is_strong,
+                shape: None,
             },
             concurrency: self.concurrency,
             progress: Some(progress),
@@ -439,7 +461,8 @@ fn advice(summary: &ImportSummary) -> impl Iterator<Item = &'static str> {
         .filter_map(|(applies, advice)| applies.then_some(advice))
 }
 
-const NOT_WITH_REDIS: [&str; 29] = [
+const NOT_WITH_REDIS: [&str; 30] = [
+    "shape",
     "kind",
     "format",
     "encoding",

@@ -6,12 +6,14 @@
 use std::collections::BTreeMap;
 
 use super::conversion::{Misfit, decimal};
+use super::document::path_of;
 use super::doubt::{Doubt, Objection};
 use super::names::{is_same_trimmed, quote};
 use super::number::whole_number_of_table;
 use super::plan::ImportPlan;
 use super::record::Record;
 use crate::text::shell_word;
+use starling::wire::ValueType::Text;
 
 /// Follows the cells of a table.
 #[derive(Debug, Default)]
@@ -33,7 +35,8 @@ impl NotationFinder {
             let cell = cell.trim();
             let needs_number = plan.needs_whole_number(heading);
             let is_register = plan.document().is_some_and(|document| {
-                document.names().all(|name| !is_same_trimmed(name, heading))
+                let is_text = plan.shape().at(&path_of(heading)).value_type() == Some(&Text);
+                !is_text && document.names().all(|name| !is_same_trimmed(name, heading))
             });
             if !needs_number && !is_register {
                 continue;

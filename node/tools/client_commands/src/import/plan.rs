@@ -1,5 +1,6 @@
 //! Turns a record into a write: its key and its edits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -17,8 +18,8 @@ use crate::exit::UsageError;
 use crate::export::{COLUMNS, ExportRecord, parse_time};
 use crate::text::shell_word;
 use ring::ClusterId;
-use starling::wire::{Edit, Mutation};
-use starling::{BucketTtl, Durability, Key, Kind, MapState, check_document_size};
+use starling::wire::{Edit, KEY_MEMBER, Mutation, SORT_MEMBER};
+use starling::{BucketTtl, Durability, Key, Kind, MapState, Shape, check_document_size};
 
 /// How records become writes.
 #[derive(Debug, Clone)]
@@ -45,6 +46,8 @@ pub struct ImportPlan {
     pub bucket_ttl: BucketTtl,
     /// Whether the bucket holds strong keys.
     pub is_strong: bool,
+    /// The shape of the bucket's documents.
+    pub shape: Option<Arc<Shape>>,
 }
 
 /// How the key of a record is made: a sequence of texts and fields, and a field for the sort key.
@@ -129,12 +132,23 @@ impl KeySpec {
                 TemplatePart::Field(name) => key.push_str(&record.field(name)?),
             }
         }
-        let sort = self.sort.as_ref().map(|name| record.field(name));
+        let sort = match self.sort.as_deref() {
+            // An exported record has a sort key only if that is not empty.
+            None | Some(SORT_MEMBER) if self.is_of_export() => {
+                record.field(SORT_MEMBER).ok().map(Ok)
+            }
+            name => name.map(|name| record.field(name)),
+        };
         if key.is_empty() {
             Err("the key is empty".to_owned())
         } else {
             Ok(Key::new(key, &*sort.transpose()?.unwrap_or_default()))
         }
+    }
+
+    /// Whether the records are those of `export --records`.
+    pub(super) fn is_of_export(&self) -> bool {
+        matches!(&self.parts[..], [TemplatePart::Field(name)] if name == KEY_MEMBER)
     }
 
     /// Objects to an object in the key, where the user probably meant one of its values.
@@ -197,9 +211,10 @@ impl ImportPlan {
             ValueSpec::Record => of_key(&record.text()),
             ValueSpec::Field(name) => of_key(&record.field(name)?),
             ValueSpec::One => of_key("1"),
-            ValueSpec::Document(document) => document.edits(record),
+            ValueSpec::Document(document) => document.edits(record, self.shape()),
         };
-        let (key, edits) = (key?, edits?);
+        let (key, mut edits) = (key?, edits?);
+        edits.retain(|edit| !self.is_only_key(&edit.path));
         if self.document().is_some() {
             let size = check_document_size(&self.bucket, &key, &MapState::default(), &edits);
             size.map_err(|error| error.to_string())?;
@@ -212,6 +227,19 @@ impl ImportPlan {
             is_sibling: false,
             key_expires_ms: None,
         })
+    }
+
+    pub(super) fn shape(&self) -> &Shape {
+        self.shape.as_deref().unwrap_or(&Shape::Untyped)
+    }
+
+    /// Whether a member of an exported record has only carried the key, as the shape shows.
+    fn is_only_key(&self, path: &[ByteBuf]) -> bool {
+        let is_field =
+            |name: &str| matches!(self.shape(), Shape::Struct(it) if it.contains_key(name));
+        let is_it =
+            |name: &str| matches!(path, [only] if only == name.as_bytes()) && !is_field(name);
+        self.shape.is_some() && self.key.is_of_export() && (is_it(KEY_MEMBER) || is_it(SORT_MEMBER))
     }
 
     /// Whether the file may have keys that expire as a whole, which the bucket could not keep so.
@@ -400,6 +428,7 @@ mod tests {
             is_permanent: false,
             bucket_ttl: starling::BucketTtl::default(),
             is_strong: false,
+            shape: None,
         }
     }
 

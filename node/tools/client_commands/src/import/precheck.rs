@@ -106,7 +106,7 @@ fn read_all(
                     spellings.handle_key(line, &write.key);
                 }
                 misfits.handle_write(line, &write);
-                remarks.handle_write(number, &record, &write, plan)?;
+                remarks.handle_write(number, line, &record, &write, plan)?;
             }
             Err(why) => {
                 windows.handle_record(Err(&why));

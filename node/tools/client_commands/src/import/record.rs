@@ -12,6 +12,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::names::{self, quote};
+use starling::compact_json;
 use views::column::{column_of, path_of};
 
 /// The fields of a record by name, and the whole record as text.
@@ -275,55 +276,10 @@ pub(super) fn to_text(json: &str) -> serde_json::Result<Option<String>> {
     match json.as_bytes().first() {
         Some(b'"') => serde_json::from_str(json).map(Some),
         Some(b'n') => Ok(None),
-        Some(b'{' | b'[') => compact(json).map(Some),
+        Some(b'{' | b'[') => compact_json(json).map(Some),
         _ => Ok(Some(json.to_owned())),
     }
 }
-
-/// Returns valid JSON without spaces and with sorted names. Numbers stay as they are.
-pub(super) fn compact(json: &str) -> serde_json::Result<String> {
-    let mut text = String::new();
-    write_compact(json, MAX_DEPTH, &mut text)?;
-    Ok(text)
-}
-
-fn write_compact(json: &str, depth: usize, into: &mut String) -> serde_json::Result<()> {
-    let Some(depth) = depth.checked_sub(1) else {
-        return Err(Error::custom("the JSON is nested too deeply"));
-    };
-    match json.as_bytes().first() {
-        Some(b'{') => {
-            into.push('{');
-            let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json)?;
-            for (index, (name, value)) in fields.iter().enumerate() {
-                into.push_str(if index == 0 { "" } else { "," });
-                into.push_str(&serde_json::to_string(name)?);
-                into.push(':');
-                write_compact(value.get(), depth, into)?;
-            }
-            into.push('}');
-        }
-        Some(b'[') => {
-            into.push('[');
-            for (index, value) in serde_json::from_str::<Vec<&RawValue>>(json)?
-                .iter()
-                .enumerate()
-            {
-                into.push_str(if index == 0 { "" } else { "," });
-                write_compact(value.get(), depth, into)?;
-            }
-            into.push(']');
-        }
-        Some(b'"') => into.push_str(&serde_json::to_string(&serde_json::from_str::<String>(
-            json,
-        )?)?),
-        _ => into.push_str(json),
-    }
-    Ok(())
-}
-
-/// How deeply the JSON of a field may be nested.
-const MAX_DEPTH: usize = 100;
 
 #[cfg(test)]
 mod tests {

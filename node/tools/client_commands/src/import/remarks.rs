@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::document::{FieldTypes, TypeSummary, path_of};
 use super::doubt::{Doubt, Objection};
 use super::duplicates::{Duplicates, Repeats};
+use super::kinds::KindFinder;
 use super::names::quote;
 use super::notation::NotationFinder;
 use super::plan::ImportPlan;
@@ -22,6 +23,7 @@ pub(super) struct RemarkFinder {
     duplicates: Duplicates,
     total: TotalFinder,
     notation: NotationFinder,
+    kinds: KindFinder,
     object_as_key: Option<Objection>,
     /// `None` unless JSON records become documents.
     types: Option<FieldTypes>,
@@ -36,6 +38,8 @@ pub(super) struct Remarks {
     pub(super) repeats: Repeats,
     /// Whether a second import would add to the first one.
     pub(super) counts_again: bool,
+    /// Whether only the stored document can tell the kind of some field.
+    pub(super) has_untyped_field: bool,
     types: Option<TypeSummary>,
     /// The columns that become fields of nested maps.
     nested_columns: Vec<String>,
@@ -47,6 +51,7 @@ impl RemarkFinder {
             duplicates: Duplicates::new(),
             total: TotalFinder::default(),
             notation: NotationFinder::default(),
+            kinds: KindFinder::default(),
             object_as_key: None,
             types: None,
             dotted_columns: BTreeSet::new(),
@@ -58,18 +63,20 @@ impl RemarkFinder {
     pub(super) fn handle_write(
         &mut self,
         number: u64,
+        line: u64,
         record: &Record,
         write: &ExportRecord,
         plan: &ImportPlan,
     ) -> anyhow::Result<()> {
         self.counts_again |= plan.counts_again(write);
+        self.kinds.handle_write(line, record, write, plan);
         if plan.needs_own_key() && !write.is_sibling {
             let handled = self.duplicates.handle_key(number, &write.key);
             handled.context(NO_TEMPORARY_FILE)?;
         }
         if let Some(document) = plan.document() {
             if record.json().is_some() {
-                document.note_types(record, self.types.get_or_insert_default());
+                document.note_types(record, plan.shape(), self.types.get_or_insert_default());
             }
             let headings = record.filled_cells().map(|(heading, _)| heading);
             let dotted = headings.filter(|heading| heading.contains('.'));
@@ -92,6 +99,7 @@ impl RemarkFinder {
         let remarks = Remarks {
             repeats: self.duplicates.finish().context(NO_TEMPORARY_FILE)?,
             counts_again: self.counts_again,
+            has_untyped_field: self.kinds.has_untyped_field,
             types: self.types.as_ref().map(FieldTypes::summary),
             nested_columns: columns.filter(|it| path_of(it).len() > 1).collect(),
         };
@@ -110,6 +118,7 @@ impl RemarkFinder {
         let objections = self
             .notation
             .objections()
+            .chain(self.kinds.objections())
             .chain(others.into_iter().flatten());
         Ok((remarks, objections.collect()))
     }

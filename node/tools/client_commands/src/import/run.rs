@@ -229,7 +229,7 @@ impl PreparedImport {
                 "{file} has no records, so there is nothing to import"
             ));
         }
-        let reads = document_reads(client, &import.plan, &checked.remarks).await;
+        let reads = DocumentReads::choose(client, &import.plan, &checked.remarks).await?;
         let watch = Stopwatch::start();
         let mut run = ImportRun {
             import: &import,
@@ -265,18 +265,6 @@ impl PreparedImport {
         read.and(finished)?;
         run.summary.elapsed = watch.elapsed();
         Ok(run.summary)
-    }
-}
-
-/// Finds out whether a record could meet an existing document, and whether the client may read.
-async fn document_reads(client: &Client, plan: &ImportPlan, remarks: &Remarks) -> DocumentReads {
-    if plan.document().is_none() {
-        return DocumentReads::None;
-    }
-    match client.bucket(&plan.bucket).keys().try_next().await {
-        Err(error) if error.kind() == ErrorKind::Denied => DocumentReads::None,
-        Ok(None) if remarks.repeats.count == 0 => DocumentReads::Large,
-        Ok(_) | Err(_) => DocumentReads::All,
     }
 }
 

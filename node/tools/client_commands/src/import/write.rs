@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::document::{MAX_ROWS, fit_to};
 use super::plan::{ImportPlan, ValueSpec};
+use super::remarks::Remarks;
 use crate::export::ExportRecord;
 use starling::wire::{Edit, Expiry, FailureCode, MAX_EDITS, Mutation, Outcome};
 use starling::{
-    Bucket, Error, ErrorKind, Found, Key, Kind, MapState, OperationId, OuterRetries, Scope,
+    Bucket, Client, Error, ErrorKind, Found, Key, Kind, MapState, OperationId, OuterRetries, Scope,
     StrongBucket, check_document_size,
 };
 use views::clock::wall;
@@ -81,6 +82,27 @@ pub(super) enum WriteOutcome {
     Expired,
     /// The record does not fit the stored document for this reason, and was not written.
     Misfit(String),
+}
+
+impl DocumentReads {
+    /// Finds out whether a record could meet an existing document, and whether the client may read.
+    pub(super) async fn choose(
+        client: &Client,
+        plan: &ImportPlan,
+        remarks: &Remarks,
+    ) -> anyhow::Result<Self> {
+        if plan.document().is_none() {
+            return Ok(Self::None);
+        }
+        Ok(match client.bucket(&plan.bucket).keys().try_next().await {
+            Err(error) if error.kind() == ErrorKind::Denied && remarks.has_untyped_field => {
+                return Err(anyhow::Error::new(error).context(NEEDS_READ));
+            }
+            Err(error) if error.kind() == ErrorKind::Denied => Self::None,
+            Ok(None) if remarks.repeats.count == 0 => Self::Large,
+            Ok(_) | Err(_) => Self::All,
+        })
+    }
 }
 
 impl WriteOutcome {
@@ -214,7 +236,7 @@ impl RecordWrite {
 
     /// Whether the record is a document whose write has the condition that the key is unchanged.
     ///
-    /// Counters need that, or two imports at once would both add their difference. Only such a
+    /// Counters and lists need that, or two imports at once would both add to them. Only such a
     /// write may have as many fields as a save. And such a write is not hedged: a second attempt
     /// would store each value of a large document twice.
     fn is_conditional(&self) -> bool {
@@ -223,8 +245,7 @@ impl RecordWrite {
         let is_wide = edits.len() > MAX_EDITS || rows > MAX_ROWS / 2;
         let bytes = edits.iter().map(|edit| edit.mutation.bytes());
         let is_large = self.reads != DocumentReads::None && bytes.sum::<usize>() > LARGE_DOCUMENT;
-        let has_counters = edits.iter().any(|edit| edit.kind == Kind::Counter);
-        self.plan.document().is_some() && (has_counters || is_wide || is_large)
+        self.plan.document().is_some() && (edits.iter().any(is_relative) || is_wide || is_large)
     }
 
     /// Returns the expiry of the record's key, if the keys of the bucket expire as a whole and the
@@ -301,14 +322,14 @@ impl RecordWrite {
             false => None,
         };
         let mut write = if let Some(stored) = stored {
-            let edits = match fit_to(stored.value(), &record.edits) {
+            let edits = match fit_to(stored.value(), plan.shape(), &record.edits) {
                 Ok(edits) => edits,
                 Err(why) => return Ok(WriteOutcome::Misfit(why)),
             };
             check_document_size(&plan.bucket, &record.key, stored.value(), &edits)?;
             // Counters at zero lead to the same write in every run, and those at their final
             // numbers get nothing added.
-            let adds = |edit: &Edit| matches!(edit.mutation, Mutation::Increment(n) if n != 0);
+            let adds = |edit: &Edit| is_relative(edit) && edit.mutation != Mutation::Increment(0);
             attempts.may_differ =
                 self.all_owners.is_some() && edits != record.edits && edits.iter().any(adds);
             let removes = edits.iter().any(|edit| edit.mutation == Mutation::Delete);
@@ -376,11 +397,16 @@ async fn read_document(
     bucket: &Bucket,
     record: &ExportRecord,
 ) -> Result<Option<Found<MapState>>, Error> {
-    let has_counters = record.edits.iter().any(|edit| edit.kind == Kind::Counter);
+    let needs_read = record.edits.iter().any(is_relative);
     match bucket.map(&record.key).read().await {
-        Err(error) if error.kind() == ErrorKind::TooLarge && !has_counters => Ok(None),
+        Err(error) if error.kind() == ErrorKind::TooLarge && !needs_read => Ok(None),
         read => read.map(Some),
     }
+}
+
+/// Whether an edit gives a field the record's value only if it is fitted to the stored field.
+fn is_relative(edit: &Edit) -> bool {
+    matches!(edit.kind, Kind::Counter | Kind::List)
 }
 
 /// Returns the time until an expiry, which is in milliseconds since the Unix epoch.
@@ -393,6 +419,9 @@ pub(super) fn is_reused(error: &Error) -> bool {
     error.kind() == ErrorKind::BadOperation && error.outcome() == Outcome::NotApplied
 }
 
+const NEEDS_READ: &str = "without a read, a field that is stored as another kind would get a \
+    second field of its name; nothing was imported: have `read` granted, or give the bucket a shape \
+    with every field of the file";
 /// Three copies of a smaller document still fit into one read.
 const LARGE_DOCUMENT: usize = 1 << 20;
 /// How often a document is sent again after a conflict with another writer or an earlier attempt.

@@ -60,7 +60,8 @@ pub enum IndexCommand {
     },
 }
 
-/// The order or the members of a new index. The default order is text.
+/// The order or the members of a new index. The default order is text, or numbers if the bucket's
+/// shape says that the field holds numbers.
 #[derive(Debug, Clone, Args)]
 #[group(multiple = false)]
 pub struct ValueOptions {
@@ -125,6 +126,9 @@ impl IndexCommand {
                     None => None,
                 };
                 let mut index = IndexDefinition::new(name, field, value.into());
+                if let IndexedValue::Whole(order @ ValueOrder::Text) = &mut index.value {
+                    *order = (client.default_order(&bucket, &index.name, &index.field)).await?;
+                }
                 index.is_within_partition_key = within_partition_key;
                 let what = format!("in bucket {bucket}, {index}");
                 let creation = IndexCreation {

@@ -13,10 +13,12 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::exit::Exit;
 use crate::output::Output;
+use crate::record_options::RecordOptions;
 use crate::redis::keys::Database;
 use cursor_file::CursorFile;
 use starling::wire::{MAX_KEEP_MS, MIN_KEEP_MS};
 use starling::{Client, Event, Key, Watch};
+use views::record::RecordForm;
 use views::text::quantity;
 
 /// The options of `watch`.
@@ -48,8 +50,10 @@ pub struct WatchOptions {
     #[arg(short, long, value_name = "COUNT")]
     r: Option<u8>,
     /// Show the keys of the Redis front as Redis does: type, time to live and value.
-    #[arg(long, conflicts_with = "sort")]
+    #[arg(long, conflicts_with_all = ["sort", "records"])]
     redis: bool,
+    #[command(flatten)]
+    records: RecordOptions,
 }
 
 impl WatchOptions {
@@ -81,6 +85,10 @@ impl WatchOptions {
 pub async fn run(client: &Client, options: WatchOptions, output: Output) -> anyhow::Result<Exit> {
     let mut cursors = CursorFile::open(options.cursor.clone())?;
     let mut watch = options.watch(client, &cursors);
+    let form = options.records.form(client, &options.bucket).await?;
+    if form.is_some() {
+        watch = watch.without_parts();
+    }
     let database = match options.redis {
         true => Some(Database::open(client, &options.bucket).await?),
         false => None,
@@ -106,6 +114,7 @@ pub async fn run(client: &Client, options: WatchOptions, output: Output) -> anyh
         &mut unreadable,
         options.once,
         database,
+        form.as_ref(),
         output,
     );
     let result = tokio::select! {
@@ -137,6 +146,7 @@ async fn follow(
     unreadable: &mut u64,
     is_once: bool,
     database: Option<&Database>,
+    form: Option<&RecordForm>,
     output: Output,
 ) -> anyhow::Result<()> {
     let mut has_caught_up = false;
@@ -167,8 +177,8 @@ async fn follow(
                 }
                 Some(_) => {}
                 None => {
-                    *unreadable += u64::from(matches!(event, Event::Unreadable { .. }));
-                    print::event(changes.partition(), event, output)?;
+                    let is_readable = print::event(changes.partition(), event, form, output)?;
+                    *unreadable += u64::from(!is_readable);
                 }
             }
         }

@@ -3,14 +3,17 @@
 use std::io;
 use std::time::SystemTime;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::data::render::{lines, state_json};
 use crate::output::Output;
+use crate::record_options::plain_record;
 use crate::terminal::Content;
 use crate::text::bytes_json;
-use starling::{Event, FieldState, Key, KeyPart, Kind, State};
+use starling::{Event, FieldState, Key, KeyPart, Kind, MapState, State};
 use views::bytes::hex;
+use views::record::{PlainRecord, RecordForm};
 use views::text::{escape, path_text};
 
 /// What all events have in common.
@@ -21,8 +24,31 @@ struct Line<'a> {
     state: Option<&'a State>,
 }
 
-pub(super) fn event(partition: u32, event: &Event, output: Output) -> io::Result<()> {
+/// An event as JSON. The record is no `Value`, which would round its numbers.
+#[derive(Serialize)]
+struct JsonLine {
+    #[serde(flatten)]
+    event: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    record: Option<PlainRecord>,
+}
+
+/// Prints an event, with a record if there is a form. Returns whether its contents were readable.
+pub(super) fn event(
+    partition: u32,
+    event: &Event,
+    form: Option<&RecordForm>,
+    output: Output,
+) -> io::Result<bool> {
+    let mut record = None;
     let (name, key, part, state) = match event {
+        Event::Changed { key, value, .. } if let Some(form) = form => {
+            let document = MapState::try_from(value.clone()).map_err(anyhow::Error::new);
+            let converted = document.and_then(|document| plain_record(form, key, &document));
+            record = (converted.inspect_err(|error| output.note(format_args!("{error:#}")))).ok();
+            let name = record.as_ref().map_or(UNREADABLE, |_| "changed");
+            (name, Some(key), None, None)
+        }
         Event::Changed { key, value, .. } => ("changed", Some(key), None, Some(value)),
         Event::Removed { key } => ("removed", Some(key), None, None),
         Event::PartChanged { key, part, value } => {
@@ -32,7 +58,7 @@ pub(super) fn event(partition: u32, event: &Event, output: Output) -> io::Result
         Event::Cleared { key } => ("cleared", Some(key), None, None),
         Event::Unreadable { key, error } => {
             output.note(format_args!("{key}: {error}"));
-            ("unreadable", Some(key), None, None)
+            (UNREADABLE, Some(key), None, None)
         }
         _ => ("reset", None, None, None),
     };
@@ -42,8 +68,9 @@ pub(super) fn event(partition: u32, event: &Event, output: Output) -> io::Result
         part,
         state,
     };
-    if !output.is_json() {
-        return output.bytes(line.text(partition).as_bytes(), Content::Entry);
+    if !output.is_json() && form.is_none() {
+        output.bytes(line.text(partition).as_bytes(), Content::Entry)?;
+        return Ok(name != UNREADABLE);
     }
     let mut all = line.json(partition);
     if let Event::Changed {
@@ -54,7 +81,8 @@ pub(super) fn event(partition: u32, event: &Event, output: Output) -> io::Result
         all["context"] = json!(context.as_ref().map(starling::Context::to_token));
         all["expires_ms"] = json!(expires.map(|since_epoch| since_epoch.as_millis()));
     }
-    output.json(&all)
+    output.json(&JsonLine { event: all, record })?;
+    Ok(name != UNREADABLE)
 }
 
 /// Returns the key that an event has changed.
@@ -135,3 +163,5 @@ impl Line<'_> {
 fn field_of(part: &KeyPart) -> Option<String> {
     (!part.path.is_empty()).then(|| path_text(&part.path))
 }
+
+const UNREADABLE: &str = "unreadable";

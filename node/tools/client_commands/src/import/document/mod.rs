@@ -2,7 +2,8 @@
 //! `client/src/bucket/documents/mapping/mod.rs` describes.
 //!
 //! No type is guessed. That encoding stores the string `"36"` and the number 36 as the same text,
-//! so a cell is stored as written, and the struct that reads the cell decides its type.
+//! so a cell is stored as written, and the struct that reads the cell decides its type. The kind of
+//! a field comes from an option, or else from the bucket's shape.
 //!
 //! Files: `set_cell` the elements in a cell · `stored` the document that a key already has ·
 //! `types` the JSON types of the fields.
@@ -18,11 +19,11 @@ use serde_bytes::ByteBuf;
 use serde_json::value::RawValue;
 
 use super::names::{self, quote};
-use super::number::{whole_number, whole_number_of_table};
-use super::record::{JsonObject, Record, compact, members, to_text};
+use super::number::{switch, whole_number, whole_number_of_table};
+use super::record::{JsonObject, Record, members, to_text};
 use crate::exit::UsageError;
-use starling::Kind;
-use starling::wire::{Edit, MAX_ELEMENTS, Mutation, check_path};
+use starling::wire::{Edit, MAX_ELEMENTS, Mutation, ValueType, check_path};
+use starling::{Kind, Shape, compact_json};
 pub(super) use stored::fit_to;
 use types::Types;
 pub(super) use types::{FieldTypes, TypeSummary};
@@ -65,6 +66,27 @@ enum Storage {
     Counter,
     Set,
     Whole,
+    /// Only a shape asks for the rest.
+    List,
+    Extreme(Kind),
+    Flag(Kind),
+}
+
+impl Storage {
+    /// Returns the storage that a shape asks for, unless an option has chosen one.
+    fn or_of(self, shape: &Shape, value: &str) -> Self {
+        match shape {
+            _ if self != Self::Plain => self,
+            Shape::Register(ValueType::Json) => Self::Whole,
+            Shape::Register(ValueType::Enum(_)) if value.starts_with('{') => Self::Whole,
+            Shape::Set(_) => Self::Set,
+            Shape::List(_) => Self::List,
+            Shape::Scalar(Kind::Counter) => Self::Counter,
+            Shape::Scalar(kind @ (Kind::Max | Kind::Min)) => Self::Extreme(*kind),
+            Shape::Scalar(kind) => Self::Flag(*kind),
+            _ => Self::Plain,
+        }
+    }
 }
 
 impl DocumentOptions {
@@ -118,13 +140,13 @@ impl DocumentSpec {
     }
 
     /// Returns the edits that create the document in an empty key.
-    pub(super) fn edits(&self, record: &Record) -> Result<Vec<Edit>, String> {
+    pub(super) fn edits(&self, record: &Record, shape: &Shape) -> Result<Vec<Edit>, String> {
         let mut edits = Vec::new();
         if let Some(json) = record.json() {
             let mut push = |path: &[String], storage, json: &str| {
-                push_field(path, of_json(storage, json), &mut edits)
+                push_field(path, of_json(storage, shape.at(path), json), &mut edits)
             };
-            self.visit_values(&[], Storage::Plain, json, &mut push)?;
+            self.visit_values(shape, &[], Storage::Plain, json, &mut push)?;
         }
         let mut paths = Vec::new();
         for (heading, cell) in record.filled_cells() {
@@ -134,16 +156,11 @@ impl DocumentSpec {
                     quote(cell)
                 ));
             }
-            let path = path_of(heading);
-            let named = self
-                .named
-                .iter()
-                .find(|field| names::is_same_trimmed(&field.name, heading));
-            let (path, storage) = named.map_or((&path, Storage::Plain), |field| {
-                (&field.path, field.storage)
-            });
-            push_field(path, of_cell(storage, cell), &mut edits)?;
-            paths.push((path.clone(), heading));
+            let (path, storage) = self.column(heading);
+            let shape = shape.at(&path);
+            let content = of_cell(storage.or_of(shape, cell), shape, cell);
+            push_field(&path, content, &mut edits)?;
+            paths.push((path, heading));
         }
         check_columns(paths)?;
         let values: usize = edits.iter().map(|edit| edit.mutation.rows()).sum();
@@ -160,13 +177,43 @@ impl DocumentSpec {
         Ok(edits)
     }
 
-    /// Notes the types of the values of a valid JSON record.
-    pub(super) fn note_types(&self, record: &Record, types: &mut FieldTypes) {
+    /// Returns the field of a column, and the storage that an option has chosen for it.
+    fn column(&self, heading: &str) -> (Vec<String>, Storage) {
+        let is_meant = |field: &&NamedField| names::is_same_trimmed(&field.name, heading);
+        match self.named.iter().find(is_meant) {
+            Some(field) => (field.path.clone(), field.storage),
+            None => (path_of(heading), Storage::Plain),
+        }
+    }
+
+    /// Returns the fields of an exported record that become registers, although the export may have
+    /// written a counter, a flag, a set or the like.
+    pub(super) fn doubtful_registers(&self, record: &Record, shape: &Shape) -> Vec<String> {
+        let mut fields = Vec::new();
+        let mut note = |path: &[String], storage, text: &str| {
+            let is_plain = storage == Storage::Plain && shape.at(path).kind().is_none();
+            let is_number = text.parse::<i64>().is_ok_and(|it| it.to_string() == text);
+            let may_merge = is_number || text.starts_with('[') || text.parse::<bool>().is_ok();
+            fields.extend((is_plain && may_merge).then(|| column_of(path)));
+            Ok(())
+        };
+        let json = record.json().unwrap_or("{}");
+        (self.visit_values(shape, &[], Storage::Plain, json, &mut note)).unwrap_or_default();
+        for (heading, cell) in record.filled_cells() {
+            let (path, storage) = self.column(heading);
+            note(&path, storage, cell).unwrap_or_default();
+        }
+        fields
+    }
+
+    /// Notes the types of the values of a valid JSON record, unless the shape keeps them.
+    pub(super) fn note_types(&self, record: &Record, shape: &Shape, types: &mut FieldTypes) {
         let mut note = |path: &[String], storage, json: &str| {
             let values = match storage {
-                Storage::Counter => Vec::new(),
+                _ if shape.at(path).kind().is_some() => Vec::new(),
                 Storage::Set => elements_of(json)?,
                 Storage::Plain | Storage::Whole => vec![json],
+                _ => Vec::new(),
             };
             for value in values {
                 let has_text = value.starts_with('"') && storage != Storage::Whole;
@@ -176,6 +223,7 @@ impl DocumentSpec {
             Ok(())
         };
         self.visit_values(
+            shape,
             &[],
             Storage::Plain,
             record.json().unwrap_or("{}"),
@@ -188,6 +236,7 @@ impl DocumentSpec {
     /// object, which is how a map of counters is named.
     fn visit_values(
         &self,
+        shape: &Shape,
         parent: &[String],
         inherited: Storage,
         json: &str,
@@ -198,8 +247,9 @@ impl DocumentSpec {
             let named = self.named.iter().find(|field| field.path == path);
             let storage = named.map_or(inherited, |field| field.storage);
             let json = value.get();
+            let storage = storage.or_of(shape.at(&path), json);
             if json.starts_with('{') && storage != Storage::Whole {
-                self.visit_values(&path, storage, json, visit)?;
+                self.visit_values(shape, &path, storage, json, visit)?;
             } else if json != "null" {
                 visit(&path, storage, json)?;
             }
@@ -269,49 +319,67 @@ enum Content {
     Register(String),
     Counter(i64),
     Set(BTreeSet<String>),
+    List(Vec<String>),
+    Other(Kind, Mutation),
 }
 
-fn of_json(storage: Storage, json: &str) -> Result<Content, String> {
+fn of_json(storage: Storage, shape: &Shape, json: &str) -> Result<Content, String> {
     let text = |json: &str| {
         let text = to_text(json).map_err(|error| error.to_string())?;
-        text.ok_or_else(|| "a set cannot hold null".to_owned())
+        text.ok_or_else(|| "a set or a list cannot hold null".to_owned())
+    };
+    let whole = |json: &str| compact_json(json).map_err(|error| error.to_string());
+    let element = |json: &str| match shape.value_type() {
+        Some(ValueType::Json) => whole(json),
+        _ => text(json),
+    };
+    let elements = || {
+        elements_of(json)?
+            .into_iter()
+            .map(element)
+            .collect::<Result<Vec<_>, _>>()
     };
     Ok(match storage {
         Storage::Plain => Content::Register(text(json)?),
-        Storage::Whole => Content::Register(compact(json).map_err(|error| error.to_string())?),
+        Storage::Whole => Content::Register(whole(json)?),
         Storage::Counter => Content::Counter(whole_number(&text(json)?)?),
-        Storage::Set => {
-            let elements = elements_of(json)?.into_iter().map(text);
-            Content::Set(elements.collect::<Result<_, _>>()?)
+        Storage::Set => Content::Set(elements()?.into_iter().collect()),
+        Storage::List => Content::List(elements()?),
+        Storage::Extreme(kind) => {
+            Content::Other(kind, Mutation::Offer(whole_number(&text(json)?)?))
         }
+        Storage::Flag(kind) => Content::Other(kind, Mutation::Switch(switch(&text(json)?)?)),
     })
 }
 
 fn elements_of(json: &str) -> Result<Vec<&str>, String> {
     // The parser's error would repeat a whole string.
     if !json.trim_start().starts_with('[') {
-        return Err(format!("a set needs a JSON array, not {}", quote(json)));
+        return Err(format!("it needs a JSON array, not {}", quote(json)));
     }
-    let elements: Vec<&RawValue> = serde_json::from_str(json)
-        .map_err(|error| format!("a set needs a JSON array ({error})"))?;
+    let elements: Vec<&RawValue> =
+        serde_json::from_str(json).map_err(|error| format!("it needs a JSON array ({error})"))?;
     Ok(elements.into_iter().map(RawValue::get).collect())
 }
 
-fn of_cell(storage: Storage, cell: &str) -> Result<Content, String> {
+fn of_cell(storage: Storage, shape: &Shape, cell: &str) -> Result<Content, String> {
     match storage {
         Storage::Plain => Ok(Content::Register(cell.to_owned())),
         Storage::Counter => whole_number_of_table(cell).map(Content::Counter),
         Storage::Whole => {
             let json: &RawValue = serde_json::from_str(cell).map_err(|error| {
-                format!(
-                    "--whole-field needs JSON, but the cell has {} ({error})",
-                    quote(cell)
-                )
+                format!("it needs JSON, but the cell has {} ({error})", quote(cell))
             })?;
-            of_json(storage, json.get())
+            of_json(storage, shape, json.get())
         }
-        Storage::Set if cell.trim_start().starts_with('[') => of_json(storage, cell),
-        Storage::Set => set_cell::elements(cell).map(Content::Set),
+        Storage::Set if !cell.trim_start().starts_with('[') => {
+            set_cell::elements(cell).map(Content::Set)
+        }
+        Storage::Set | Storage::List => of_json(storage, shape, cell),
+        Storage::Extreme(kind) => {
+            whole_number_of_table(cell).map(|number| Content::Other(kind, Mutation::Offer(number)))
+        }
+        Storage::Flag(kind) => switch(cell).map(|on| Content::Other(kind, Mutation::Switch(on))),
     }
 }
 
@@ -331,6 +399,12 @@ fn push_field(
     let (kind, mutations) = match content.map_err(invalid)? {
         Content::Register(text) => (Kind::Register, vec![Mutation::Put(ByteBuf::from(text))]),
         Content::Counter(count) => (Kind::Counter, vec![Mutation::Increment(count)]),
+        Content::Other(kind, mutation) => (kind, vec![mutation]),
+        Content::List(items) if items.is_empty() => return Ok(()),
+        Content::List(items) => {
+            let items = items.into_iter().map(ByteBuf::from);
+            (Kind::List, vec![Mutation::insert(items.collect())])
+        }
         Content::Set(elements) => {
             let elements: Vec<ByteBuf> = elements.into_iter().map(ByteBuf::from).collect();
             let chunks = elements.chunks(MAX_ELEMENTS);

@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 
 use serde_bytes::ByteBuf;
 
-use starling::wire::{Edit, Mutation};
-use starling::{FieldState, Kind, MapState};
+use starling::wire::{Edit, MAX_ELEMENTS, Mutation};
+use starling::{FieldState, Kind, MapState, Shape};
 use views::text::path_text;
 
 type Path = Vec<ByteBuf>;
@@ -20,13 +20,18 @@ type Path = Vec<ByteBuf>;
 /// Returns the edits that bring the stored document to the values of the record.
 ///
 /// # Errors
-/// If the record would change the kind of a field, other than between a value and an object.
-pub(in crate::import) fn fit_to(stored: &MapState, edits: &[Edit]) -> Result<Vec<Edit>, String> {
+/// If the record would change the kind of a field that the shape does not know, other than between
+/// a value and an object.
+pub(in crate::import) fn fit_to(
+    stored: &MapState,
+    shape: &Shape,
+    edits: &[Edit],
+) -> Result<Vec<Edit>, String> {
+    let shown = stored.shown_by(shape);
     let mut replaced = BTreeSet::new();
     let mut fitted = Vec::new();
     for edit in edits {
         let mut parent = Some(stored);
-        let mut count = 0;
         for (depth, name) in edit.path.iter().enumerate() {
             let Some(map) = parent else { break };
             let path = &edit.path[..=depth];
@@ -34,39 +39,47 @@ pub(in crate::import) fn fit_to(stored: &MapState, edits: &[Edit]) -> Result<Vec
             let kind = if is_last { edit.kind } else { Kind::Map };
             let others = Kind::ALL.into_iter().filter(|&(other, _)| other != kind);
             for (other, state) in others.filter_map(|(it, _)| Some((it, map.get(name, it)?))) {
-                if !matches!(kind, Kind::Register | Kind::Map)
-                    || !add_registers(path.to_vec(), state, &mut replaced)
-                {
+                let leaves = leaves(path.to_vec(), other, state);
+                let are_registers = leaves.iter().all(|(_, kind)| *kind == Kind::Register);
+                let is_value_or_object = matches!(kind, Kind::Register | Kind::Map);
+                if shape.at(path).kind().is_none() && !(is_value_or_object && are_registers) {
                     return Err(refusal(&path_text(path), other, kind));
                 }
+                replaced.extend(leaves);
             }
-            count = if is_last { map.counter(name) } else { 0 };
             parent = map.map(name);
         }
-        fitted.extend(relative_to(count, edit));
+        fitted.extend(relative_to(field_of(&shown, shape, edit), edit));
     }
     // One write cannot delete a map as a whole and also use its name.
-    let removals = replaced.into_iter().map(|path| Edit {
+    let removals = replaced.into_iter().map(|(path, kind)| Edit {
         path,
-        kind: Kind::Register,
+        kind,
         mutation: Mutation::Delete,
     });
     Ok(removals.chain(fitted).collect())
 }
 
-/// Adds the paths of the registers in a field. Returns false if the field holds anything else.
-fn add_registers(path: Path, state: &FieldState, paths: &mut BTreeSet<Path>) -> bool {
-    match state {
-        FieldState::Register(_) => {
-            paths.insert(path);
-            true
-        }
-        FieldState::Map(map) => map.iter().all(|(name, _, state)| {
-            let member = [&path[..], &[ByteBuf::from(&name[..])]].concat();
-            add_registers(member, state, paths)
-        }),
-        _ => false,
+/// Returns the fields in a field that are no maps.
+fn leaves(path: Path, kind: Kind, state: &FieldState) -> Vec<(Path, Kind)> {
+    let FieldState::Map(map) = state else {
+        return vec![(path, kind)];
+    };
+    let below = |name: &[u8]| [&path[..], &[ByteBuf::from(name)]].concat();
+    let members = map.iter();
+    Vec::from_iter(members.flat_map(|(name, kind, state)| leaves(below(name), kind, state)))
+}
+
+/// Returns the field that an edit changes, as a reader sees it.
+fn field_of<'a>(mut map: &'a MapState, shape: &Shape, edit: &Edit) -> Option<&'a FieldState> {
+    let (last, parents) = edit.path.split_last()?;
+    let mut shape = shape;
+    for name in parents {
+        let main;
+        (main, shape) = shape.field(name);
+        map = map.map(main)?;
     }
+    map.get(shape.field(last).0, edit.kind)
 }
 
 fn refusal(field: &str, stored: Kind, imported: Kind) -> String {
@@ -83,11 +96,34 @@ fn refusal(field: &str, stored: Kind, imported: Kind) -> String {
     )
 }
 
-/// Turns an increment from zero into one from the stored count. Other edits stay the same.
-fn relative_to(mut count: i64, edit: &Edit) -> Vec<Edit> {
-    let Mutation::Increment(wanted) = edit.mutation else {
-        return vec![edit.clone()];
+/// Turns the edit that creates a field into those that give the stored field the same value.
+fn relative_to(stored: Option<&FieldState>, edit: &Edit) -> Vec<Edit> {
+    let removals = match (stored, &edit.mutation) {
+        (Some(FieldState::Counter(count)), Mutation::Increment(wanted)) => {
+            return increments(*count, *wanted, edit);
+        }
+        (Some(FieldState::Number(number)), Mutation::Offer(new)) if *number != Some(*new) => {
+            vec![Mutation::Delete]
+        }
+        (Some(FieldState::List(items)), _) => {
+            let positions = items.iter().map(|it| ByteBuf::from(it.position.as_bytes()));
+            let positions = Vec::from_iter(positions);
+            Vec::from_iter(
+                positions
+                    .chunks(MAX_ELEMENTS)
+                    .map(|it| Mutation::Remove(it.to_vec())),
+            )
+        }
+        _ => Vec::new(),
     };
+    let removals = removals.into_iter().map(|mutation| Edit {
+        mutation,
+        ..edit.clone()
+    });
+    removals.chain([edit.clone()]).collect()
+}
+
+fn increments(mut count: i64, wanted: i64, edit: &Edit) -> Vec<Edit> {
     let mut edits = Vec::new();
     // A difference beyond 64 bits takes several steps, so that the node reports the overflow.
     while edits.is_empty() || count != wanted {

@@ -1,6 +1,6 @@
 //! Tests of the conversion of records to documents.
 
-use super::{ByteBuf, DocumentOptions, DocumentSpec, Mutation, Record};
+use super::{ByteBuf, DocumentOptions, DocumentSpec, Mutation, Record, Shape};
 
 fn options(counter: &str, set: &str, whole: &str) -> DocumentOptions {
     DocumentOptions {
@@ -30,7 +30,7 @@ fn stored(record: &Record) -> String {
             .collect();
         all.join("/")
     };
-    let edits = spec().edits(record).unwrap().into_iter();
+    let edits = spec().edits(record, &Shape::Untyped).unwrap().into_iter();
     let edits = edits.map(|edit| match edit.mutation {
         Mutation::Put(text) => format!("{} = {}", join(&edit.path), join(&[text])),
         Mutation::Increment(count) => format!("{} + {count}", join(&edit.path)),
@@ -91,7 +91,7 @@ fn an_invalid_field_is_refused_with_the_cause() {
         (json(r#"{"Tags":[],"TAGS":[]}"#), "could be"),
         (json(&deep), "--whole-field"),
     ] {
-        let error = spec().edits(&record).unwrap_err();
+        let error = spec().edits(&record, &Shape::Untyped).unwrap_err();
         assert!(error.contains(why), "{error}");
     }
 }
@@ -101,7 +101,9 @@ fn a_row_must_not_fill_both_a_field_and_a_member_of_it() {
     let header = ["x", "x 1", "x.1"].map(str::to_owned);
     let row = |cells: [&str; 3]| Record::from_row(&header, cells.map(str::to_owned).to_vec());
     assert_eq!(stored(&row(["", "", "3"]).unwrap()), "x/1 = 3");
-    let error = spec().edits(&row(["1", "2", "3"]).unwrap()).unwrap_err();
+    let error = spec()
+        .edits(&row(["1", "2", "3"]).unwrap(), &Shape::Untyped)
+        .unwrap_err();
     assert!(error.contains("two fields called x"), "{error}");
 }
 

@@ -102,14 +102,14 @@ const MAX_MEMBERS: usize = 2_000;
 
 #[cfg(test)]
 mod tests {
-    use super::super::{DocumentSpec, Record};
+    use super::super::{DocumentSpec, Record, Shape};
     use super::{FieldTypes, MAX_MEMBERS};
 
     fn types_of(records: impl IntoIterator<Item = impl AsRef<str>>) -> FieldTypes {
         let mut types = FieldTypes::default();
         for record in records {
             let record = Record::from_json(record.as_ref()).unwrap();
-            DocumentSpec::default().note_types(&record, &mut types);
+            DocumentSpec::default().note_types(&record, &Shape::Untyped, &mut types);
         }
         types
     }

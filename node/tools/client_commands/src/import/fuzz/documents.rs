@@ -16,7 +16,7 @@ use crate::import::doubt::Doubt;
 use crate::import::record::Record;
 use crate::import::{DocumentSpec, ImportPlan, KeySpec, ValueSpec, precheck};
 use starling::wire::{Edit, Field, Mutation};
-use starling::{Key, Kind, MapState, State};
+use starling::{Key, Kind, MapState, Shape, State};
 use views::record::RecordForm;
 
 /// Imports a file into documents in memory, and exports them as plain records.
@@ -62,17 +62,17 @@ pub fn check(input: &[u8]) {
 /// A document has each name once, takes its record again, and comes back from its plain record.
 fn check_record(spec: &DocumentSpec, record: &Record, key: &Key, edits: &[Edit]) {
     let stored = MapState::try_from(stored(edits, 0)).expect("a map");
-    let again = fit_to(&stored, edits).expect("a record fits its own document");
+    let again = fit_to(&stored, &Shape::Untyped, edits).expect("a record fits its own document");
     assert!(again.iter().all(|edit| edit.mutation != Mutation::Delete));
     let mut types = FieldTypes::default();
-    spec.note_types(record, &mut types);
+    spec.note_types(record, &Shape::Untyped, &mut types);
     let form = RecordForm::new(&types.summary().json_fields, false);
     let plain = form.record(key, &stored).expect("no name has two kinds");
     let json = serde_json::to_string(&plain).expect("a record is JSON");
     // A cell of a table that was imported as JSON comes back as a string.
     if record.json().is_some() && types.summary().mixed_fields.is_empty() {
         let exported = Record::from_json(&json).expect("a record is an object");
-        assert_eq!(spec.edits(&exported).as_deref(), Ok(edits));
+        assert_eq!(spec.edits(&exported, &Shape::Untyped).as_deref(), Ok(edits));
     }
 }
 

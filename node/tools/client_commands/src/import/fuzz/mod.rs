@@ -104,6 +104,7 @@ fn plan(kind: u8, value: u8) -> ImportPlan {
         is_permanent: false,
         bucket_ttl: starling::BucketTtl::default(),
         is_strong: false,
+        shape: None,
     }
 }
 
