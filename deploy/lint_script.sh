@@ -17,5 +17,6 @@ cd node/fronts/gateway
 libraries=../../../tests/processes/redis/libraries
 deno lint src/dashboard/assets/live.js "$libraries"
 deno check src/dashboard/assets/live.js
-ruff check --no-cache --line-length 100 examples "$libraries"
-ruff format --no-cache --line-length 100 --check examples "$libraries"
+records=../../../tests/processes/gateway/records.py
+ruff check --no-cache --line-length 100 examples "$libraries" "$records"
+ruff format --no-cache --line-length 100 --check examples "$libraries" "$records"

@@ -170,7 +170,7 @@ install_libclang() {
 install_test_programs() {
     local missing=() pair PATH="$PATH:/usr/sbin:/sbin"
     for pair in ip:iproute2 nft:nftables dpkg-shlibdeps:dpkg-dev systemd-analyze:systemd \
-        curl:curl shellcheck:shellcheck chromedriver:chromium-driver; do
+        curl:curl python3:python3 shellcheck:shellcheck chromedriver:chromium-driver; do
         command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
     done
     compgen -G '/usr/lib/*/faketime/libfaketime*' >/dev/null || missing+=(libfaketime)

@@ -160,7 +160,9 @@ async fn serves_the_manual(cluster: &Cluster, user: &CertificateFiles) -> anyhow
         "not_current",
         r#""siblings":1"#,
         r#""number":"6""#,
-        r#""entries":[{"key":"grace""#,
+        r#"{"_key":"ada","age":37,"name":"Ada","visits":7}"#,
+        r#""records":[{"_key":"acme","_sort":"1","name":"Grace"},"#,
+        r#""records":[{"_key":"ada","#,
         "lease_held",
         "urn:starling:denied",
     ] {

@@ -11,6 +11,7 @@ mod lifecycle;
 mod many_keys;
 mod neighbours;
 mod proxy;
+mod records;
 mod standards;
 mod users;
 mod watches;
