@@ -19,7 +19,10 @@ struct Customer {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::connect_url(&std::env::var("STARLING_URL")?).await?;
-    client.create_bucket("customers").kind(Kind::Map).await?;
+    client
+        .create_bucket("customers")
+        .documents::<Customer>()
+        .await?;
     let customers = client.documents::<Customer>("customers");
     let add_milk = |ada: &mut Customer| *ada.cart.entry("milk".into()).or_default() += 2;
     customers.edit("ada", add_milk).w(3).await?;

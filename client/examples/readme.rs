@@ -15,7 +15,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 
     let client = Client::connect_url(&std::env::var("STARLING_URL")?).await?;
-    client.create_bucket("customers").kind(Kind::Map).await?;
+    client
+        .create_bucket("customers")
+        .documents::<Customer>()
+        .await?;
     client.create_index("customers", "name").await?;
     let customers = client.documents::<Customer>("customers");
 

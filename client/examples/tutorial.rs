@@ -15,7 +15,10 @@ struct Customer {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::connect_url(&std::env::var("STARLING_URL")?).await?;
-    client.create_bucket("customers").kind(Kind::Map).await?;
+    client
+        .create_bucket("customers")
+        .documents::<Customer>()
+        .await?;
     let customers = client.documents::<Customer>("customers");
 
     // Two devices read the same customer, and neither sees the other's changes.

@@ -37,7 +37,10 @@ pub(super) struct Chat {
 
 impl Chat {
     pub(super) async fn open(client: &Client) -> Result<Self> {
-        client.create_bucket(MESSAGES).kind(Kind::Map).await?;
+        client
+            .create_bucket(MESSAGES)
+            .documents::<Message>()
+            .await?;
         client.create_index(MESSAGES, "author").await?;
         // A maximum never moves back, so a device that lags cannot make messages unread again.
         client.create_bucket(MARKERS).kind(Kind::Max).await?;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Failure;
 use starling::field::{List, Whole};
-use starling::{Client, Context, Documents, Error, Kind, ValueOrder};
+use starling::{Client, Context, Documents, Error, ValueOrder};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -51,7 +51,7 @@ struct Page {
 type Orders = State<Documents<Order>>;
 
 pub(super) async fn prepare(client: &Client) -> Result<(), Error> {
-    client.create_bucket(BUCKET).kind(Kind::Map).await?;
+    client.create_bucket(BUCKET).documents::<Order>().await?;
     client
         .create_index(BUCKET, "status")
         .named("by-customer")
