@@ -47,3 +47,4 @@ pub mod text;
 mod text_file;
 pub mod top;
 pub mod upgrade;
+mod zone;

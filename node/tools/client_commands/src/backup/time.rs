@@ -1,50 +1,47 @@
 //! The time of `restore --at`.
 
-use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, Offset, SecondsFormat, TimeZone};
+use jiff::civil::Date;
+use jiff::fmt::strtime::BrokenDownTime;
+use jiff::tz::{Offset, TimeZone};
+
+use crate::zone;
 
 /// Returns the milliseconds since the Unix epoch.
 pub(super) fn parse(text: &str) -> Result<u64, String> {
-    let ms = parse_in(text, &Local)?;
+    let ms = parse_in(text, zone::local)?;
     Ok(u64::try_from(ms).ok().ok_or("expected a time after 1970")?)
 }
 
-/// A date means the end of that day in `zone`. A time without an offset could mean that zone or
-/// UTC, and the wrong guess would restore the mistake.
-fn parse_in(text: &str, zone: &impl TimeZone) -> Result<i64, String> {
-    let text = text
-        .trim()
-        .to_uppercase()
-        .replace("UTC", "Z")
-        .replacen(' ', "T", 1);
-    let with_offset = |format| DateTime::parse_from_str(&text, &format!("{format}%#z")).ok();
-    if let Some(time) = FORMATS.into_iter().find_map(with_offset) {
-        return Ok(time.timestamp_millis());
+/// A date means the end of that day in the local zone. A time without an offset could mean that
+/// zone or UTC, and the wrong guess would restore the mistake.
+fn parse_in(text: &str, local: impl Fn() -> Result<TimeZone, String>) -> Result<i64, String> {
+    let text = text.trim().to_uppercase().replacen(' ', "T", 1);
+    if let Ok(date) = Date::strptime("%F", &text) {
+        let end = local()?.to_ambiguous_timestamp(date.at(23, 59, 59, 999_000_000));
+        return Ok(end.later().map_err(|_other| EXPECTED)?.as_millisecond());
     }
-    if let Some(end) = text
-        .parse()
-        .ok()
-        .and_then(|date: NaiveDate| date.and_hms_milli_opt(23, 59, 59, 999))
-    {
-        let local = zone.from_local_datetime(&end).latest();
-        return Ok(local
-            .map_or_else(|| end.and_utc(), |time| time.to_utc())
-            .timestamp_millis());
-    }
-    let bare = |format| NaiveDateTime::parse_from_str(&text, format).ok();
-    let time = FORMATS.into_iter().find_map(bare).ok_or(EXPECTED)?;
-    let local = zone.offset_from_local_datetime(&time).earliest();
-    let offset = local
-        .unwrap_or_else(|| zone.offset_from_utc_datetime(&time))
-        .fix();
-    if offset.local_minus_utc() == 0 {
-        return Ok(time.and_utc().timestamp_millis());
-    }
-    let utc = time.and_utc().to_rfc3339_opts(SecondsFormat::AutoSi, true);
-    Err(format!(
-        "it has no zone, and that of this machine is not UTC: write {}{offset} for local time, or \
-         {utc} for UTC",
-        utc.trim_end_matches('Z')
-    ))
+    let read = |format| BrokenDownTime::parse_prefix(format, &text).ok();
+    let (parsed, length) = FORMATS.into_iter().find_map(read).ok_or(EXPECTED)?;
+    let time = parsed.to_datetime().map_err(|_other| EXPECTED)?;
+    let offset = match text[length..].trim_start() {
+        "" => {
+            let here = local()?.to_zoned_datetime(time);
+            let offset = here.map_err(|_other| EXPECTED)?.offset();
+            if offset != Offset::UTC {
+                let mut zone = BrokenDownTime::default();
+                zone.set_offset(Some(offset));
+                return Err(format!(
+                    "it has no zone, and that of this machine is not UTC: write {time}{} for local \
+                     time, or {time}Z for UTC",
+                    zone.to_string("%:z").unwrap_or_default()
+                ));
+            }
+            offset
+        }
+        offset => zone::offset(offset).ok_or(EXPECTED)?,
+    };
+    let time = offset.to_timestamp(time).map_err(|_other| EXPECTED)?;
+    Ok(time.as_millisecond())
 }
 
 const FORMATS: [&str; 2] = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M"];
@@ -53,7 +50,7 @@ const EXPECTED: &str =
 
 #[cfg(test)]
 mod tests {
-    use chrono::{FixedOffset, Utc};
+    use jiff::tz::{TimeZone, offset};
 
     use super::parse_in;
 
@@ -61,7 +58,7 @@ mod tests {
 
     #[test]
     fn every_spelling_with_a_zone_means_the_same_everywhere() {
-        let tokyo = FixedOffset::east_opt(9 * 3_600).unwrap();
+        let tokyo = || Ok(TimeZone::fixed(offset(9)));
         for text in [
             "2026-12-27T12:00:00Z",
             "2026-12-27t12:00z",
@@ -70,19 +67,22 @@ mod tests {
             "2026-12-27 07:00:00 -0500",
             "2026-12-27 13:00+01",
         ] {
-            assert_eq!(parse_in(text, &tokyo), Ok(NOON_MS), "{text}");
+            assert_eq!(parse_in(text, tokyo), Ok(NOON_MS), "{text}");
         }
         assert_eq!(
-            parse_in("2026-12-27", &tokyo),
+            parse_in("2026-12-27", tokyo),
             Ok(NOON_MS + 3 * 3_600_000 - 1)
         );
-        assert!(parse_in("yesterday", &Utc).is_err());
+        assert!(parse_in("yesterday", || Ok(TimeZone::UTC)).is_err());
     }
 
     #[test]
     fn a_time_without_a_zone_counts_only_in_utc() {
-        assert_eq!(parse_in("2026-12-27 12:00:00", &Utc), Ok(NOON_MS));
-        let said = parse_in("2026-12-27 12:00", &FixedOffset::west_opt(3_600).unwrap());
+        assert_eq!(
+            parse_in("2026-12-27 12:00:00", || Ok(TimeZone::UTC)),
+            Ok(NOON_MS)
+        );
+        let said = parse_in("2026-12-27 12:00", || Ok(TimeZone::fixed(offset(-1))));
         let said = said.unwrap_err();
         assert!(
             said.contains("2026-12-27T12:00:00-01:00 for local"),

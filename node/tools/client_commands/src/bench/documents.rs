@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta};
+use jiff::Timestamp;
 use serde_json::json;
 use tokio::sync::{Mutex, mpsc};
 
@@ -106,8 +106,10 @@ impl OperationRunner<'_> {
             Workload::FindPage => json!({
                 "team": self.team(number),
                 "is_open": (number / TEAMS).is_multiple_of(2),
-                "opened": (DateTime::UNIX_EPOCH + TimeDelta::seconds(number.cast_signed()))
-                    .to_rfc3339(),
+                "opened": Timestamp::from_second(number.cast_signed())
+                    .unwrap_or(Timestamp::MAX)
+                    .strftime("%FT%T%:z")
+                    .to_string(),
             })
             .to_string(),
             _ => key.clone(),

@@ -13,6 +13,7 @@ mod time;
 use std::collections::BTreeMap;
 
 use clap::Args;
+use jiff::tz::TimeZone;
 
 use super::names::quote;
 use super::number::switch;
@@ -27,12 +28,13 @@ pub(super) struct Conversions {
     /// add the format, as in 'sold=%m/%d/%Y'. May be repeated.
     ///
     /// It reads forms such as 2027-03-14, 14.03.2027 and 14 Mar 2027, perhaps with a time and an
-    /// offset. The format is that of `strftime`. Times are stored in UTC. A value that does not fit
-    /// refuses the whole file, and a blank cell stays blank.
+    /// offset. The format is that of `strftime`: %s reads seconds since 1970, and %s%3f
+    /// milliseconds. Times are stored in UTC. A value that does not fit refuses the whole file, and
+    /// a blank cell stays blank.
     #[arg(long = "time-field", value_name = "FIELD[=FORMAT]", value_parser = time_field)]
     times: Vec<Named<String>>,
-    /// The zone of times that have no offset: one such as +01:00, or 'local'; UTC if omitted. For a
-    /// named zone, use 'local' and set the variable TZ.
+    /// The zone of times that have no offset: one such as +01:00 or Europe/Berlin, or 'local'; UTC
+    /// if omitted.
     #[arg(
         long,
         value_name = "ZONE",
@@ -80,7 +82,7 @@ impl Conversions {
         let times = self.times.iter().map(|field| format!("time {field:?}"));
         let decimals = self.decimals.iter().map(|it| format!("decimal {it:?}"));
         let booleans = self.booleans.iter().map(|name| format!("boolean {name}"));
-        let zone = self.time_zone.map(|zone| format!("{zone:?}"));
+        let zone = self.time_zone.iter().map(|zone| zone.name.clone());
         times.chain(decimals).chain(booleans).chain(zone)
     }
 }
@@ -104,10 +106,11 @@ impl Converter {
             self.unseen.retain(|other| !is_found || other != name);
             Ok::<_, String>(())
         };
-        let zone = self.conversions.time_zone.unwrap_or_default();
+        let zone = self.conversions.time_zone.as_ref();
+        let zone = zone.map_or(TimeZone::UTC, |zone| zone.rules.clone());
         for Named { name, format } in &self.conversions.times {
             rewrite(name, JsonType::String, &mut |text| {
-                time::to_rfc_3339(text, format.as_deref(), zone)
+                time::to_rfc_3339(text, format.as_deref(), &zone)
             })?;
         }
         for Named { name, format } in &self.conversions.decimals {
