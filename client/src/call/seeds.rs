@@ -263,8 +263,22 @@ fn no_seed_accepts(errors: Vec<NodeError>) -> Error {
             reasons.push(error.message);
         }
     }
-    let message = format!("cannot connect to any seed: {}", reasons.join("; "));
+    let message = format!("cannot connect to any seed: {}", join_reasons(&reasons));
     Error::local(kind, message)
+}
+
+/// Joins the errors of several seeds, and gives advice that they share only once, after the last.
+fn join_reasons(reasons: &[String]) -> String {
+    let parts = reasons.iter().map(|reason| {
+        let advice_at = reason.find("; nothing was sent");
+        reason.split_at(advice_at.unwrap_or(reason.len()))
+    });
+    let mut by_advice: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (what, advice) in parts {
+        by_advice.entry(advice).or_default().push(what);
+    }
+    let groups = by_advice.into_iter();
+    Vec::from_iter(groups.map(|(advice, what)| what.join("; ") + advice)).join("; ")
 }
 
 fn no_majority(formings: &BTreeMap<FormingId, BTreeMap<NodeId, String>>) -> Error {

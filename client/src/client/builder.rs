@@ -176,9 +176,9 @@ impl ClientBuilder {
         found.map_err(|_elapsed| {
             let message = format!(
                 "cannot connect to any seed: no answer from {seeds} within {limit:?}; nothing was \
-                 sent: check that a node is listening on that UDP port, and that the network \
-                 carries datagrams of 1,200 bytes with ECN marks (docs/operate.md), or allow more \
-                 time"
+                 sent: start the service on each stopped node, such as by `sudo systemctl start \
+                 starling`; if it is running, check that the network carries UDP to its port \
+                 (docs/operate.md), or allow more time"
             );
             Error::local(ErrorKind::Unreachable, message)
         })??;

@@ -54,9 +54,9 @@ pub enum TransportError {
     },
     /// The node did not answer, or the handshake did not finish in time.
     #[error(
-        "no connection to {address} within {after:?}; nothing was sent: check that a node is \
-         listening on that UDP port, and that the network carries datagrams of 1,200 bytes with \
-         ECN marks (docs/operate.md), or try another node"
+        "no connection to {address} within {after:?}; nothing was sent: start the service on \
+         each stopped node, such as by `sudo systemctl start starling`; if it is running, check \
+         that the network carries UDP to its port (docs/operate.md)"
     )]
     ConnectTimeout {
         /// The address to connect to.
