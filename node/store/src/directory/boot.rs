@@ -141,7 +141,7 @@ pub(super) fn write(directory: &Path, record: &BootRecord) -> Result<(), Directo
         file: file.clone(),
         detail: error.to_string(),
     })?;
-    replace_file(&file, text.as_bytes(), FileAccess::Everyone)
+    replace_file(&file, text.as_bytes(), FileAccess::Owner)
 }
 
 /// Removes the record, so that the directory counts as an old copy.

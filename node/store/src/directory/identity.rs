@@ -74,7 +74,7 @@ pub(super) fn write(directory: &Path, identity: Identity) -> Result<(), Director
         file: file.clone(),
         detail: error.to_string(),
     })?;
-    replace_file(&file, text.as_bytes(), FileAccess::Everyone)
+    replace_file(&file, text.as_bytes(), FileAccess::Owner)
 }
 
 /// The part that every format has. It distinguishes a newer format from a damaged file.

@@ -180,7 +180,7 @@ impl DataDirectory {
                 last
             }
             Claim::New => {
-                replace_file(&path.join(UNJOINED), &[], FileAccess::Everyone)?;
+                replace_file(&path.join(UNJOINED), &[], FileAccess::Owner)?;
                 identity::write(path, identity)?;
                 LastShutdown::Fresh
             }

@@ -12,6 +12,7 @@
 //! family ahead of the others, it syncs the log. So a table never holds a part of a batch whose
 //! other part is lost.
 
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -87,7 +88,8 @@ impl RocksEngine {
     /// Opens the database in the directory `database`, and creates it if it does not exist.
     pub fn open(database: &Path, config: RocksConfig) -> Result<Self, StoreError> {
         refuse_headless(database)?;
-        // RocksDB creates a missing directory, and reports unreadable files with more detail.
+        // RocksDB reports a directory or a file that cannot be used with more detail.
+        close_to_others(database).ok();
         record_headers::invalidate_recycled_types(database).ok();
         log_holes::expose(database).map_err(|error| StoreError::Io {
             action: "check the logs of",
@@ -401,6 +403,14 @@ fn visit_all(
     }
     // An iterator also stops at a row that it cannot read.
     iterator.status()
+}
+
+/// Creates the directory of a database for its owner only, or closes one that exists. RocksDB
+/// takes no mode for its files, so their directory has to protect them.
+fn close_to_others(database: &Path) -> io::Result<()> {
+    let mut builder = fs::DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(database)?;
+    fs::set_permissions(database, fs::Permissions::from_mode(0o700))
 }
 
 /// Refuses a database without its `CURRENT` file. RocksDB would consider the directory empty, and
