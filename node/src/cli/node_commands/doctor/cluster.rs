@@ -9,6 +9,7 @@ use ring::{NodeId, ReplicaCount};
 use starling::{BucketProperties, Client, ClientBuilder, Durability, ErrorKind};
 use views::clock;
 use views::status::{ClusterStatus, MemberSummary, Summary};
+use views::text::quantity;
 
 /// Returns the output of `status --json`, if the cluster answers.
 pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option<ClusterStatus> {
@@ -107,8 +108,9 @@ async fn udp_ports(client: &Client, members: &[MemberSummary]) -> Vec<Finding> {
             findings.push(Finding::new(
                 format!("other nodes reach {name}, but this machine gets no answer from {address}"),
                 format!(
-                    "allow UDP in each firewall on the way, such as by `sudo ufw allow \
-                     {port}/udp`; check listen.advertise"
+                    "if {name} has just stopped, start its service; otherwise allow UDP in each \
+                     firewall on the way, such as by `sudo ufw allow {port}/udp`, and check \
+                     listen.advertise"
                 ),
             ));
         }
@@ -144,8 +146,8 @@ fn certificates(member: &MemberSummary) -> impl Iterator<Item = Finding> {
         .map(move |(what, at)| {
             Finding::new(
                 format!(
-                    "{name} depends on {what}, which has {} days left",
-                    at.saturating_sub(now) / DAY
+                    "{name} depends on {what}, which has {} left",
+                    quantity(at.saturating_sub(now) / DAY, "day")
                 ),
                 format!(
                     "starling cert node {} --renew; for an authority, first starling cert ca \
@@ -301,5 +303,6 @@ fn zones(summary: &Summary) -> Vec<Finding> {
     zones.into_iter().filter_map(finding).collect()
 }
 
-const NO_ANSWER: &str = "ask the node for /readyz, by default with `curl localhost:7480/readyz`; \
-    if it is ready, allow its QUIC port for UDP, such as by `sudo ufw allow 7401/udp`";
+const NO_ANSWER: &str = "start the service on each stopped node, such as by `sudo systemctl start \
+    starling`; if `curl localhost:7480/readyz` answers there, allow its QUIC port for UDP, such as \
+    by `sudo ufw allow 7401/udp`";
