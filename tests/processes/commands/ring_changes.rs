@@ -21,6 +21,7 @@ async fn running_nodes_hand_over_their_data_before_they_are_removed() -> anyhow:
     }
     let plan = run(&cluster, "ring plan", 0).await?;
     ensure!(plan.contains("after it has handed over"), "{plan}");
+    ensure!(!plan.contains("degraded"), "{plan}");
     run(&cluster, "ring apply", 0).await?;
     run(&cluster, SETTLE, 0).await?;
     for at in 0..3 {
@@ -53,11 +54,16 @@ async fn a_pause_is_shown_although_nothing_moves() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiting_removal_is_shown_although_it_moves_no_copy() -> anyhow::Result<()> {
+async fn a_removal_from_three_nodes_warns_and_is_shown_although_it_moves_no_copy()
+-> anyhow::Result<()> {
     let cluster = start(3, &[3]).await?;
     run(&cluster, SETTLE, 0).await?;
     run(&cluster, "ring pause", 0).await?;
-    run(&cluster, "ring remove n3 --apply --accept-fewer-copies", 0).await?;
+    for command in ["ring remove n3", "ring apply --accept-fewer-copies"] {
+        let said = run(&cluster, command, 0).await?;
+        let warning = "`starling status` stays degraded until a node joins";
+        ensure!(said.contains(warning), "{command}: {said}");
+    }
     for command in ["ring plan", "ring revert"] {
         let said = run(&cluster, command, 0).await?;
         ensure!(said.contains("of the applied plan"), "{command}: {said}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 
 use super::cluster::DemoCluster;
 use ring::NodeId;
@@ -10,7 +10,7 @@ use starling::Client;
 use starling::wire::{RingRequest, RoleChange};
 use views::clock::Stopwatch;
 use views::report::ClusterReport;
-use views::ring_view::under_way;
+use views::ring_view::{under_way, wait_for_change};
 
 /// Starts a new node and gives it a share of the data. Returns its index before the data moves.
 pub(super) async fn join(client: &Client, cluster: &mut DemoCluster) -> anyhow::Result<usize> {
@@ -25,7 +25,7 @@ pub(super) async fn join(client: &Client, cluster: &mut DemoCluster) -> anyhow::
     Ok(new)
 }
 
-/// Moves the data of a node to the others. It can be stopped when everything has moved.
+/// Starts to move the data of a node to the others. [`retire`] then stops the node.
 pub(super) async fn leave(client: &Client, node: NodeId) -> anyhow::Result<()> {
     apply(client, node, RoleChange::Leave { node: node.0 }).await
 }
@@ -51,19 +51,28 @@ pub(super) async fn replace(
     Ok(new)
 }
 
-/// Waits until no data moves.
-pub(super) async fn wait(client: &Client) -> anyhow::Result<()> {
-    let watch = Stopwatch::start();
-    loop {
-        let report = ClusterReport::collect(client).await?;
-        let Some(waiting) = under_way(&report) else {
-            return Ok(());
-        };
-        if watch.elapsed() > PATIENCE {
-            bail!("the ring is still changing; {waiting}");
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
+/// Waits until no data moves, and returns the report that shows it.
+pub(super) async fn wait(client: &Client) -> anyhow::Result<ClusterReport> {
+    let report = wait_for_change(client, PATIENCE).await?;
+    match under_way(&report) {
+        Some(waiting) => bail!("the ring is still changing; {waiting}"),
+        None => Ok(report),
     }
+}
+
+/// Waits until a leaving node has handed over its data, and stops it.
+pub(super) async fn retire(
+    client: &Client,
+    cluster: &mut DemoCluster,
+    node: usize,
+) -> anyhow::Result<()> {
+    // The only node that knows of the plan may be too busy to answer.
+    ensure!(
+        !wait(client).await?.owns_data(cluster.id(node)?),
+        "{} still owns data, so it keeps running: see `ring transfers`",
+        cluster.name(node)
+    );
+    cluster.retire(node).await
 }
 
 /// Applies one change through a node that knows `node`.

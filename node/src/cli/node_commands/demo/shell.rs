@@ -314,8 +314,7 @@ impl NodesCommand {
                 let node = cluster.find(&node)?;
                 let name = cluster.name(node).to_owned();
                 ring_changes::leave(client, cluster.id(node)?).await?;
-                ring_changes::wait(client).await?;
-                cluster.retire(node).await?;
+                ring_changes::retire(client, cluster, node).await?;
                 output.line(format_args!(
                     "{name} has handed over its data, and was stopped"
                 ))?;

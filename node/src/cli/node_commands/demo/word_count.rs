@@ -179,9 +179,8 @@ async fn finish_ring_changes(
     steps: &Steps,
 ) -> anyhow::Result<()> {
     let watch = Stopwatch::start();
-    ring_changes::wait(client).await?;
     let name = cluster.name(0).to_owned();
-    cluster.retire(0).await?;
+    ring_changes::retire(client, cluster, 0).await?;
     let nodes = cluster.len();
     steps.done(
         format_args!("{name} has left, and the {nodes} others have all data"),

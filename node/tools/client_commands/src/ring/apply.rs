@@ -114,6 +114,9 @@ impl<'a> Change<'a> {
         for warning in risk::of_strong_keys(from, &to, self.view.buckets) {
             output.note(warning);
         }
+        for warning in risk::of_missing_nodes(&self.view, &to) {
+            output.note(warning);
+        }
         output.note("the ring is changing; `starling ring transfers` shows the progress");
         Ok(Exit::Done)
     }

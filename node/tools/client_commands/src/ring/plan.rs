@@ -130,8 +130,13 @@ impl Plan<'_> {
         output.table(&["ZONE", "PARTITIONS", "AFTER"], zones.collect())?;
         if self.moves.copies() > 0 {
             output.line(format_args!(
-                "moves {} partition copies (the minimum is {}): about {}, {}",
+                "moves {} partition {} (the minimum is {}): about {}, {}",
                 self.moves.copies(),
+                if self.moves.copies() == 1 {
+                    "copy"
+                } else {
+                    "copies"
+                },
                 self.moves.least(),
                 ByteSize(self.bytes()),
                 self.duration_text(),
@@ -150,6 +155,9 @@ impl Plan<'_> {
         for warning in
             risk::of_strong_keys(self.view.ring.oldest(), &self.target, self.view.buckets)
         {
+            output.line(output.styled(Style::Warning, warning))?;
+        }
+        for warning in risk::of_missing_nodes(self.view, &self.target) {
             output.line(output.styled(Style::Warning, warning))?;
         }
         if !self.harms.is_empty() {
@@ -181,6 +189,7 @@ impl Plan<'_> {
             "seconds": self.duration().as_secs(),
             "risk": self.risk_afterwards().unwrap_or_else(|| self.risk_now()),
             "risk_now": self.risk_now(),
+            "degraded": risk::of_missing_nodes(view, &self.target),
             "harms": self.harms.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "next": self.next(),
         })
@@ -267,19 +276,13 @@ impl Plan<'_> {
         changes.then(|| self.risk(&self.target, "afterwards"))
     }
 
-    /// Returns whether an applied plan is unfinished. A removal can wait without a copy to move.
-    fn is_under_way(&self) -> bool {
-        let RingView { ring, report, .. } = self.view;
-        !ring.is_single() || ring.wants_change() || !report.retiring.is_empty()
-    }
-
     /// Returns the next command to type.
     fn next(&self) -> &'static str {
         if !self.harms.is_empty() {
             "stage further changes, or `starling ring revert`"
         } else if !self.view.staged.is_empty() {
             "`starling ring apply`, or `starling ring revert`"
-        } else if self.is_under_way() {
+        } else if self.view.has_unfinished_plan() {
             "`starling ring transfers` shows the progress of the applied plan"
         } else {
             "nothing is staged, and nothing is moving; `starling ring --help` lists the possible \

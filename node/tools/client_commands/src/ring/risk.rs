@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::health::BucketGroup;
+use common::health::{Assessment, BucketGroup};
 use common::quorum::majority;
 use ring::change::Loss;
-use ring::{Layout, NodeId, Zone};
+use ring::{Layout, NodeId, RingState, Zone};
+use views::ring_view::RingView;
 
 /// Says what a layout loses if one zone fails, in addition to the nodes that are already down. For
 /// each n that does not survive that, it names the worst zone.
@@ -59,6 +60,24 @@ pub(super) fn of_strong_keys(from: &Layout, to: &Layout, buckets: &[BucketGroup]
     strong.filter_map(warning).collect()
 }
 
+/// Says for which buckets `status` will be degraded when the ring has reached a layout.
+pub(super) fn of_missing_nodes(view: &RingView<'_>, to: &Layout) -> Vec<String> {
+    let health = Assessment::of(&RingState::new(to.clone()), view.buckets, view.members);
+    let lacking = health.buckets.iter().filter(|buckets| buckets.lacks_nodes);
+    let warnings = lacking.map(|buckets| {
+        let copies = match buckets.copies {
+            1 => "one copy".to_owned(),
+            copies => format!("{copies} copies"),
+        };
+        format!(
+            "warning: with only {copies} of each key of {}, `starling status` stays degraded until \
+             a node joins for each missing copy",
+            buckets.group
+        )
+    });
+    warnings.collect()
+}
+
 /// Merges the groups that have the same n, and so the same owners. Without buckets, returns a group
 /// with the default n.
 fn by_n(layout: &Layout, buckets: &[BucketGroup]) -> Vec<BucketGroup> {
@@ -74,13 +93,20 @@ fn by_n(layout: &Layout, buckets: &[BucketGroup]) -> Vec<BucketGroup> {
 }
 
 fn describe_loss(group: &BucketGroup, loss: Loss, zone: &Zone) -> Option<String> {
+    let lose = |partitions| match partitions {
+        1 => format!("1 partition of {group} loses"),
+        _ => format!("{partitions} partitions of {group} lose"),
+    };
+    let their = if loss.below_majority == 1 {
+        "its"
+    } else {
+        "their"
+    };
     let what = match (loss.without_owner, loss.below_majority) {
         (0, 0) => return None,
-        (all, 0) => format!("{all} partitions of {group} lose all owners"),
-        (0, most) => format!("{most} partitions of {group} lose their majority"),
-        (all, most) => {
-            format!("{all} partitions of {group} lose all owners and {most} their majority")
-        }
+        (all, 0) => format!("{} all owners", lose(all)),
+        (0, most) => format!("{} {their} majority", lose(most)),
+        (all, most) => format!("{} all owners and {most} {their} majority", lose(all)),
     };
     Some(format!("{what} (zone {})", zone.full_name()))
 }

@@ -10,9 +10,7 @@ use crate::output::{Output, TableCell};
 use ring::NodeId;
 use ring::change::{Moves, Share};
 use starling::Client;
-use views::clock::Stopwatch;
-use views::report::ClusterReport;
-use views::ring_view::{RingView, Waiting, explain, waiting};
+use views::ring_view::{RingView, Waiting, explain, wait_for_change, waiting};
 
 /// Shows the progress of a change, and with `wait` waits for it to finish.
 pub(super) async fn show(
@@ -20,21 +18,14 @@ pub(super) async fn show(
     wait: Option<Duration>,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let watch = Stopwatch::start();
-    loop {
-        let cluster = ClusterReport::collect(client).await?;
-        let view = RingView::of(&cluster)?;
-        let is_done = waiting(&view)? == Waiting::Nothing;
-        if is_done || wait.is_none_or(|wait| watch.elapsed() >= wait) {
-            print(&view, output)?;
-            return Ok(if is_done || wait.is_none() {
-                Exit::Done
-            } else {
-                Exit::Unavailable
-            });
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    let cluster = wait_for_change(client, wait.unwrap_or_default()).await?;
+    let view = RingView::of(&cluster)?;
+    print(&view, output)?;
+    Ok(if wait.is_none() || waiting(&view)? == Waiting::Nothing {
+        Exit::Done
+    } else {
+        Exit::Unavailable
+    })
 }
 
 /// Prints the progress of a change.
@@ -80,6 +71,3 @@ pub(super) fn print(view: &RingView<'_>, output: Output) -> anyhow::Result<()> {
     output.line(explain(view, &waiting))?;
     Ok(())
 }
-
-/// The polling interval while waiting.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -59,6 +59,22 @@ pub(super) async fn ask_for_ring(
     Err(failed)
 }
 
+/// Asks the nodes other than `asked` for their rings. A plan is applied through any one node, and
+/// reaches the others later.
+pub(super) async fn ask_for_other_rings(
+    client: &Client,
+    reports: &MemberReports,
+    asked: u64,
+) -> Vec<RingReport> {
+    let others = reports.keys().filter(|&&node| node != asked);
+    let requests = others.map(|&node| {
+        let request = client.change_ring(RingRequest::Show).on_node(NodeId(node));
+        request.timeout(RING_TIMEOUT).into_future()
+    });
+    let answers = join_all(Vec::from_iter(requests)).await;
+    answers.into_iter().flatten().collect()
+}
+
 /// Asks some observers of a member how many milliseconds ago they last heard it. The verdict
 /// `down` may come much later, especially when several nodes have died.
 pub(super) async fn ask_for_silence(
@@ -206,6 +222,8 @@ pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<T>
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a suspected node has for its answer: it may have just restarted.
 const LAST_TIMEOUT: Duration = Duration::from_millis(250);
+/// A node that has just reported is running, but may be busy.
+const RING_TIMEOUT: Duration = Duration::from_secs(2);
 /// A single observer may have lost only its own link to the member.
 const OBSERVERS_ASKED: usize = 3;
 

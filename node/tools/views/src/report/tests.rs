@@ -86,3 +86,38 @@ fn the_node_whose_view_is_shown_can_lack_writes_too() {
     let lacked = [1, 2, 3].map(|node| cluster.writes_lacked_by(node));
     assert_eq!(lacked, [102, 0, 0]);
 }
+
+#[test]
+fn a_change_has_not_ended_while_another_node_knows_more_of_it() {
+    let answer = |node, ring: &ring::RingState, retiring: &[u64]| starling::wire::RingReport {
+        node,
+        ring: rmp_serde::to_vec(ring).unwrap().into(),
+        staged: rmp_serde::to_vec(&Vec::<u64>::new()).unwrap().into(),
+        nodes: Vec::from_iter((1..=3).map(|node| starling::wire::RingNode {
+            node,
+            name: format!("n{node}"),
+            is_up: true,
+            stage: 3,
+        })),
+        retiring: retiring.to_vec(),
+        ..starling::wire::RingReport::default()
+    };
+    let before = ring_of(3);
+    let mut leaving = before.roles().role(ring::NodeId(3)).unwrap().clone();
+    leaving.state = ring::NodeState::Draining;
+    leaving.stamp.counter += 1;
+    let mut after = before.clone();
+    after.set_roles(&[(ring::NodeId(3), leaving)].into_iter().collect());
+
+    let mut cluster = cluster(reports(&[1, 2, 3], 3));
+    cluster.plan = answer(1, &before, &[]);
+    let behind = Some("waiting for n1 to catch up with the latest step");
+    for (other, expected) in [
+        (answer(2, &before, &[]), None),
+        (answer(2, &after, &[]), behind),
+        (answer(2, &before, &[3]), behind),
+    ] {
+        cluster.other_plans = vec![answer(3, &before, &[]), other];
+        assert_eq!(crate::ring_view::under_way(&cluster).as_deref(), expected);
+    }
+}

@@ -9,7 +9,7 @@ use common::shell::shell_word;
 use ring::change::Moves;
 use ring::{Layout, NodeId, NodeRole, ReplicaCount, RingState, Roles};
 use starling::wire::{RingNode, RingReport};
-pub use waiting::{Waiting, explain, under_way, waiting};
+pub use waiting::{Waiting, explain, under_way, wait_for_change, waiting};
 
 /// The ring, the plan for it, and the nodes.
 #[derive(Debug)]
@@ -24,6 +24,8 @@ pub struct RingView<'a> {
     pub buckets: &'a [BucketGroup],
     /// What the nodes report of their disks and vnodes.
     pub members: &'a MemberReports,
+    /// The answers of the other nodes.
+    others: &'a [RingReport],
 }
 
 impl<'a> RingView<'a> {
@@ -41,6 +43,25 @@ impl<'a> RingView<'a> {
             report,
             buckets: &cluster.buckets,
             members: &cluster.reports,
+            others: &cluster.other_plans,
+        })
+    }
+
+    /// Returns whether an applied plan is unfinished. A removal can wait without a copy to move.
+    pub fn has_unfinished_plan(&self) -> bool {
+        let Self { ring, report, .. } = self;
+        !ring.is_single() || ring.wants_change() || !report.retiring.is_empty() || self.is_behind()
+    }
+
+    /// Returns whether another node knows of a change that the answering node has not heard of.
+    fn is_behind(&self) -> bool {
+        self.others.iter().any(|other| {
+            decode::<RingState>(&other.ring).is_ok_and(|ring| {
+                let is_news = |node| !self.report.retiring.contains(node);
+                // The removal of a node that has already left need not change any role.
+                let has_removal = ring == self.ring && other.retiring.iter().any(is_news);
+                has_removal || self.ring.clone().join(&ring)
+            })
         })
     }
 

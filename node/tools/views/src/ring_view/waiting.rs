@@ -1,12 +1,18 @@
 //! What a change of the ring waits for, and what to do about it.
+//!
+//! [`waiting`] alone decides whether a change has ended. One node's word does not suffice for that,
+//! because a node that has not heard of a plan sees nothing move either.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::RingView;
+use crate::clock::Stopwatch;
 use crate::report::ClusterReport;
 use crate::text::quantity;
 use common::health::codes;
 use ring::{NodeId, NodeRole};
+use starling::Client;
 use starling::wire::Reason;
 
 /// What a change of the ring waits for.
@@ -22,7 +28,7 @@ pub enum Waiting {
     Disk(NodeId, Reason),
     /// For a node that receives this many vnodes.
     Filling(NodeId, u32),
-    /// For a node that has not answered the newest layout.
+    /// For a node that has not heard of the plan, or not answered the newest layout.
     Node(NodeId),
     /// For the next step.
     Step,
@@ -30,15 +36,30 @@ pub enum Waiting {
     Retiring(NodeId),
 }
 
-/// Returns what the ring waits for, as one node sees it.
+/// Waits until nothing moves, or for `patience` at most. Returns the last report.
+pub async fn wait_for_change(client: &Client, patience: Duration) -> anyhow::Result<ClusterReport> {
+    let watch = Stopwatch::start();
+    loop {
+        let cluster = ClusterReport::collect(client).await?;
+        if waiting(&RingView::of(&cluster)?)? == Waiting::Nothing || watch.elapsed() >= patience {
+            return Ok(cluster);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns what the ring waits for.
 pub fn waiting(view: &RingView<'_>) -> anyhow::Result<Waiting> {
     let ring = &view.ring;
     let stage = |node: NodeId| view.node(node).map_or(0, |node| node.stage);
     let participants = ring.participants();
     let is_settled = ring.is_single() && participants.iter().all(|node| stage(*node) == DONE);
     if is_settled && !ring.wants_change() {
-        let retiring = view.report.retiring.first();
-        return Ok(retiring.map_or(Waiting::Nothing, |node| Waiting::Retiring(NodeId(*node))));
+        return Ok(match view.report.retiring.first() {
+            Some(node) => Waiting::Retiring(NodeId(*node)),
+            None if view.is_behind() => Waiting::Node(NodeId(view.report.node)),
+            None => Waiting::Nothing,
+        });
     }
     let target = view.target(false)?;
     let needed: BTreeSet<NodeId> = participants
@@ -140,3 +161,4 @@ pub fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
 
 /// The stage of a node that has followed the newest layout to the end.
 const DONE: u8 = 3;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
