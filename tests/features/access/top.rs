@@ -66,3 +66,22 @@ async fn it_names_the_hot_key_and_its_client_as_far_as_the_rights_allow() -> any
         .expect(2, &["Without those of n3", "READS/S"])?;
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_does_not_miss_a_node_that_has_left() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    for line in [
+        "ring leave n3 --apply --accept-fewer-copies",
+        "ring transfers --wait 200s",
+    ] {
+        cluster.run_line(line).await?.expect(0, &[])?;
+    }
+    cluster.node(2).kill()?;
+    let top = until("no node is missing", async || {
+        let top = cluster.run_line("top").await.ok()?;
+        (top.code == 0).then_some(top.out)
+    });
+    let top = top.await?;
+    ensure!(top.contains("n2") && !top.contains("n3"), "{top}");
+    cluster.finish()
+}

@@ -80,14 +80,7 @@ pub struct Rates {
 impl Traffic {
     /// Asks all nodes, and keeps at most `limit` buckets, clients and keys.
     pub async fn collect(client: &Client, limit: usize) -> anyhow::Result<Self> {
-        let mut answers = ask_all_nodes(client, Client::traffic).await;
-        let map = client.topology();
-        let roles = map.ring().layout().roles();
-        let is_member = |name: &str| {
-            map.nodes()
-                .any(|info| info.name == name && !roles.is_removed(info.node))
-        };
-        answers.retain(|(name, answer)| answer.is_ok() || is_member(name));
+        let answers = ask_all_nodes(client, Client::traffic).await;
         let mut traffic = Self::of(require_one(answers)?);
         traffic.buckets.truncate(limit);
         traffic.clients.truncate(limit);
