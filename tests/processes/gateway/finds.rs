@@ -394,7 +394,7 @@ fn keys_in(pages: &[Value], list: &str) -> Value {
 }
 
 /// Signs in, and returns a page of the dashboard.
-async fn browse(api: &Api, path: &str) -> anyhow::Result<String> {
+pub(super) async fn browse(api: &Api, path: &str) -> anyhow::Result<String> {
     let form = api
         .request("POST /login")
         .header("origin", &api.url)

@@ -5,6 +5,7 @@ mod dashboard;
 mod expiry;
 mod finds;
 mod guard;
+mod key_browser;
 mod keys;
 mod leases;
 mod lifecycle;

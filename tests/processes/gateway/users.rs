@@ -149,7 +149,14 @@ async fn a_browser_has_the_session_of_its_last_sign_in_until_it_signs_out() -> a
         ensure!(cookies.len() == 1, "{cookies:?}");
 
         let keys = http.get(format!("{url}/keys?bucket=payroll"));
-        let page = expect(keys.header("cookie", cookie), user.map_or(401, |_| 200)).await?;
+        // Other applications on the host add their cookies, in any encoding.
+        let line = [
+            &b"town=K\xf6ln; "[..],
+            cookie.as_bytes(),
+            "; name=Jürgen".as_bytes(),
+        ];
+        let keys = keys.header("cookie", line.concat());
+        let page = expect(keys, user.map_or(401, |_| 200)).await?;
         let page = String::from_utf8(page.body)?;
         ensure!(page.contains("salary") == (user == Some("boss")), "{page}");
         ensure!(user.is_none_or(|user| page.contains(&format!("as <strong>{user}<"))));

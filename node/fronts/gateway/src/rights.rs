@@ -103,8 +103,9 @@ pub(crate) fn login_of_session(gateway: &Gateway, headers: &HeaderMap) -> Option
 /// Returns the session that a browser has sent, which may have ended.
 pub(crate) fn session_in<'a>(gateway: &Gateway, headers: &'a HeaderMap) -> Option<&'a str> {
     let lines = headers.get_all(header::COOKIE).iter();
-    let cookies = lines.filter_map(|value| value.to_str().ok());
-    let cookies = cookies.flat_map(|line| line.split(';'));
+    // The cookies of other applications on this host share the line, and may hold any bytes.
+    let cookies = lines.flat_map(|line| line.as_bytes().split(|&byte| byte == b';'));
+    let cookies = cookies.filter_map(|cookie| str::from_utf8(cookie).ok());
     let mut cookies = cookies.filter_map(|cookie| cookie.trim().split_once('='));
     let own = cookie_name(&gateway.client);
     let (_, session) = cookies.find(|(name, _)| *name == own)?;

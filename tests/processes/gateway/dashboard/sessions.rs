@@ -1,5 +1,6 @@
 //! Links and sign-ins, the end of a session, a proxy that ends TLS, and access rules.
 
+use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Arc;
@@ -11,12 +12,12 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use super::super::TOKEN;
 use super::super::lifecycle::{spawn, spawn_with};
+use super::super::{TOKEN, expect, http};
 use super::Visit;
 use starling::{Kind, Right};
 use starling_tests::access::everywhere;
-use starling_tests::cluster::{Signal, print_notice};
+use starling_tests::cluster::{Signal, print_notice, until};
 use starling_tests::netns::WallClocks;
 
 const KEY: &str = "keys?bucket=shop-carts&key=a%26b+c";
@@ -195,5 +196,44 @@ async fn a_gateway_lists_only_its_own_buckets_once_the_rules_are_enforced() -> a
         ensure!(visit.browser.text(names).await? == "shop-carts", "{page}");
     }
     ensure!(visit.api.get("/v1/buckets").await?["buckets"][0]["name"] == "shop-carts");
+    visit.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_open_key_is_hidden_while_its_viewer_may_not_read_it() -> anyhow::Result<()> {
+    let Some(mut visit) = Visit::of_stranger().await? else {
+        return Ok(());
+    };
+    let web = visit.cluster.certificates().client("web")?;
+    let (_gateway, url) = spawn(&visit.cluster, &web, "").await?;
+    let password = "the-password-of-a-viewer";
+    let file = visit.cluster.directory().join("token");
+    let allow = |bucket: &str| {
+        let rights = format!("dashboard = true\naccess = 'read'\nbuckets = ['{bucket}']");
+        fs::write(
+            &file,
+            format!("[ada]\npasswords = ['{password}']\n{rights}"),
+        )
+    };
+    allow("shop-carts")?;
+    let http = http()?;
+    until("the user is loaded", async || {
+        let list = http.get(format!("{url}/v1/buckets")).bearer_auth(password);
+        expect(list, 200).await.ok()
+    })
+    .await?;
+    visit.api.url = url;
+    visit.open(KEY).await?;
+    visit.sign_in(password).await?;
+    let browser = &visit.browser;
+    browser.shows("#key pre", "tea").await?;
+    let focus = "document.querySelector('#key a').focus()";
+    browser.evaluate(focus).await?;
+
+    allow("other")?;
+    browser.shows("#key", "may not read bucket").await?;
+    ensure!(browser.count("#key pre").await? == 0);
+    allow("shop-*")?;
+    browser.shows("#key pre", "tea").await?;
     visit.finish().await
 }

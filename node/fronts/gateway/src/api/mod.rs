@@ -44,7 +44,7 @@ use crate::forms::{Encoding, Field, Scope};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
 pub(crate) use find::FindOptions;
-pub(crate) use pages::{filters, list_keys};
+pub(crate) use pages::{cursor_unless_at_end, filters, list_keys};
 use views::bucket::BucketKind;
 
 /// Keys of every kind, their changes, buckets and the status of a Starling cluster.

@@ -164,6 +164,24 @@ pub(super) async fn fill_page<S: Source>(
     }
 }
 
+/// Looks behind the cursor of a page, and returns no cursor if nothing follows. `all` is the pager
+/// of all pages. If that look fails, the next page shows why.
+pub(crate) async fn cursor_unless_at_end<S: Source>(
+    all: Pager<S>,
+    cursor: Option<String>,
+) -> Option<String> {
+    let cursor = cursor?;
+    let mut has_more = false;
+    let reached = fill_page(all.resume(&cursor).limit(1), |_| {
+        has_more = true;
+        Ok(false)
+    });
+    match reached.await {
+        Ok(further) if !has_more => further,
+        Ok(_) | Err(_) => Some(cursor),
+    }
+}
+
 pub(crate) fn filters(text: Option<&str>) -> Result<Vec<Filter>, Problem> {
     let filters = text.map(str::parse::<Filters>).transpose();
     Ok(filters.map_err(Problem::bad_request)?.unwrap_or_default().0)

@@ -68,29 +68,23 @@ impl Extent {
         }
     }
 
-    /// Shows bytes with their line breaks. Other controls are escaped, as are the characters that
-    /// reverse the text behind them.
     pub(super) fn text(&self, bytes: &[u8]) -> Markup {
-        let mut text = String::new();
-        match str::from_utf8(bytes) {
-            Ok(letters) => letters.chars().for_each(|letter| match letter {
-                '\n' | '\t' => text.push(letter),
-                '\0'..'\u{20}'
-                | '\u{7f}'..='\u{9f}'
-                | '\u{202a}'..='\u{202e}'
-                | '\u{2066}'..='\u{2069}' => text.extend(letter.escape_default()),
-                _ => text.push(letter),
-            }),
-            Err(_) => text.extend(bytes.escape_ascii().map(char::from)),
-        }
+        let text = escaped(bytes);
+        let rest = self.rest(text.chars().count(), CHARACTERS, "more character");
+        self.text_before(&text, &rest)
+    }
+
+    /// Shows a text whose end may already be missing.
+    pub(super) fn cut_text(&self, bytes: &[u8]) -> Markup {
+        let text = escaped(bytes);
+        let rest = self.uncounted_rest(text.chars().count(), CHARACTERS);
+        self.text_before(&text, &rest)
+    }
+
+    fn text_before(&self, text: &str, rest: &Markup) -> Markup {
         let shown = String::from_iter(text.chars().take(self.limit(CHARACTERS)));
-        html! {
-            div {
-                // A parser drops a line break that directly follows `<pre>`.
-                pre { bdi { (shown) } }
-                (self.rest(text.chars().count(), CHARACTERS, "more character"))
-            }
-        }
+        // A parser drops a line break that directly follows `<pre>`.
+        html! { div { pre { bdi { (shown) } } (rest) } }
     }
 
     /// Returns the items to show: at most `most`, unless the page shows all.
@@ -105,6 +99,16 @@ impl Extent {
                 p.muted.rest {
                     "and " (quantity((all - most) as u64, noun)) ". " a href=(link) { "Show all" }
                 }
+            },
+            Self::Beginning(_) | Self::Whole => html! {},
+        }
+    }
+
+    /// Says that items are left out, if the `known` ones may not be all.
+    pub(super) fn uncounted_rest(&self, known: usize, most: usize) -> Markup {
+        match self {
+            Self::Beginning(link) if known > most => html! {
+                p.muted.rest { "and more. " a href=(link) { "Show more" } }
             },
             Self::Beginning(_) | Self::Whole => html! {},
         }
@@ -135,6 +139,24 @@ impl Extent {
             (self.rest(all.len(), ENTRIES, "more field"))
         }
     }
+}
+
+/// Returns bytes as text with its line breaks. Other controls are escaped, as are the characters
+/// that reverse the text behind them.
+fn escaped(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    match str::from_utf8(bytes) {
+        Ok(letters) => letters.chars().for_each(|letter| match letter {
+            '\n' | '\t' => text.push(letter),
+            '\0'..'\u{20}'
+            | '\u{7f}'..='\u{9f}'
+            | '\u{202a}'..='\u{202e}'
+            | '\u{2066}'..='\u{2069}' => text.extend(letter.escape_default()),
+            _ => text.push(letter),
+        }),
+        Err(_) => text.extend(bytes.escape_ascii().map(char::from)),
+    }
+    text
 }
 
 const CHARACTERS: usize = 2_000;

@@ -8,7 +8,7 @@ use super::address::encoding_field;
 use super::keys::{Choice, PAGE, filter_field};
 use super::layout::{failure, prose};
 use super::names::{key_link, name, next_page};
-use crate::api::FindOptions;
+use crate::api::{FindOptions, cursor_unless_at_end};
 use crate::problem::Problem;
 use crate::state::Gateway;
 use starling::wire::{Condition, FieldPath};
@@ -71,8 +71,21 @@ pub(super) fn form(indexes: &[IndexDefinition], search: &Choice) -> Markup {
     }
 }
 
+/// Shows the result of a search, or its refusal in the words of the form.
+pub(super) async fn result(
+    gateway: &Gateway,
+    indexes: &[IndexDefinition],
+    search: &Choice,
+) -> Markup {
+    let shown = hits(gateway, indexes, search).await;
+    shown.unwrap_or_else(|problem| {
+        let reword = |text: String, (theirs, ours): &(&str, &str)| text.replace(theirs, ours);
+        failure(&FORM_WORDS.iter().fold(problem.detail, reword))
+    })
+}
+
 /// Lists one page of the matching keys with their values, in the order of those.
-pub(super) async fn hits(
+async fn hits(
     gateway: &Gateway,
     indexes: &[IndexDefinition],
     search: &Choice,
@@ -98,6 +111,7 @@ pub(super) async fn hits(
             true
         })
         .await?;
+    let cursor = cursor_unless_at_end(options.find(&bucket)?, cursor).await;
     let count = match cursor.is_none() && search.cursor.is_empty() {
         true => Ok(rows.len() as u64),
         false => count(&bucket, options).await,
@@ -211,6 +225,20 @@ fn beginning(value: &[u8]) -> Markup {
     html! { (name(&value[..end])) @if end < value.len() { mark { "…" } } }
 }
 
+/// What refusals call the options of a find, and what the form calls them.
+const FORM_WORDS: [(&str, &str); 5] = [
+    ("`--as-text` (`as_text` in a program)", "“Digits as text”"),
+    ("`within`", "“Within partition key”"),
+    (
+        "`--within-partition-key` (`within_partition_key` in a program)",
+        "`starling index create --within-partition-key`",
+    ),
+    (
+        "give value, or prefix, or from and to",
+        "fill in “Value”, “Or prefix”, or the range from “Or from” to “To”",
+    ),
+    ("members is not", "“First members” is not"),
+];
 /// A count reads the indexed field of each document.
 const MAX_COUNT: u32 = 10_000;
 const MAX_ELEMENTS: usize = 5;

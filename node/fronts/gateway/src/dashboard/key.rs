@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::address::link;
 use super::contents::Extent;
-use super::keys::{Choice, sort_keys};
+use super::keys::{Choice, Shown, sort_keys};
 use super::layout::{badge, failure, prose};
 use super::names::{key_name, name};
 use super::ring::Place;
@@ -14,7 +14,7 @@ use crate::problem::Problem;
 use crate::state::Gateway;
 use redis_front::{Contents as RedisContents, database_of};
 use starling::wire::{NOTHING_SHOWN, ReplicaState, RowState};
-use starling::{BucketProperties, Error, Inspection, Key, Kind, State};
+use starling::{BucketProperties, Error, ErrorKind, Inspection, Key, Kind, State};
 use views::Style;
 use views::bucket::BucketKind;
 use views::clock::wall;
@@ -29,7 +29,7 @@ pub(super) async fn show(
     bucket: &str,
     key: &Key,
     extent: &Extent,
-) -> Result<Markup, Problem> {
+) -> Result<Shown, Problem> {
     let inspection = gateway.client.inspect(bucket, key).await?;
     let Inspection {
         bucket, replicas, ..
@@ -49,7 +49,14 @@ pub(super) async fn show(
     let (stored, below, shaped) = tokio::join!(read(gateway, bucket, key, r), below, shaped);
     let shaped = shaped?;
     let only_has_sort_keys = matches!((&stored, &below), (Ok(None), Ok(Some(_))));
-    Ok(html! {
+    let own_bytes = match &stored {
+        Ok(Some((state, _))) => state.size(),
+        Err(error) if error.kind() == ErrorKind::TooLarge => usize::MAX,
+        Ok(None) | Err(_) => 0,
+    };
+    let listed_bytes = below.iter().flatten().map(|list| list.bytes_read);
+    let bytes_read = listed_bytes.fold(own_bytes, usize::saturating_add);
+    let markup = html! {
         section.card {
             div.heading {
                 h2.name { (key_name(key)) }
@@ -77,15 +84,12 @@ pub(super) async fn show(
             }
         }
         @match below {
-            Ok(list) => (list.unwrap_or_default()),
+            Ok(list) => (list.map(|list| list.markup).unwrap_or_default()),
             Err(problem) => (failure(&format!("Cannot list the sort keys: {}", problem.detail))),
         }
-        @if !only_has_sort_keys {
-            h2 { "Replicas" }
-            p.muted { (prose(&inspection.verdict)) }
-            div.columns { @for state in replicas { (replica(state, extent)) } }
-        }
-    })
+        @if !only_has_sort_keys { (replica_cards(&inspection, extent)) }
+    };
+    Ok(Shown { markup, bytes_read })
 }
 
 /// Returns `None` if the key does not exist.
@@ -146,13 +150,31 @@ fn contents(
     }
 }
 
-fn replica(replica: &ReplicaState, extent: &Extent) -> Markup {
+fn replica_cards(inspection: &Inspection, extent: &Extent) -> Markup {
+    let replicas = &inspection.replicas;
+    let answering = replicas.iter().filter(|replica| replica.error.is_empty());
+    let is_alone = !inspection.equal && answering.count() == 1;
+    // A replica that lacks nothing may still miss a delete, or a write that a silent one has.
+    let (without_lack, verdict) = match inspection.equal {
+        true => ((Style::Good, "up to date"), inspection.verdict.as_str()),
+        false if is_alone => ((Style::Warning, "not compared"), ALONE),
+        false => ((Style::Dim, "answered"), inspection.verdict.as_str()),
+    };
+    html! {
+        h2 { "Replicas" }
+        p.muted { (prose(verdict)) }
+        div.columns { @for state in replicas { (replica(state, without_lack, extent)) } }
+    }
+}
+
+/// A node cuts off the rows and values of a large key, so a card cannot count those that it omits.
+fn replica(replica: &ReplicaState, without_lack: (Style, &str), extent: &Extent) -> Markup {
     let (style, state) = match replica {
         _ if !replica.error.is_empty() => (Style::Error, "no answer"),
         _ if replica.catching_up => (Style::Warning, "catching up"),
         _ if !replica.lacks.is_empty() => (Style::Warning, "behind"),
         _ if replica.rows.is_empty() => (Style::Dim, "has nothing"),
-        _ => (Style::Good, "up to date"),
+        _ => without_lack,
     };
     html! {
         section.card.replica {
@@ -163,7 +185,7 @@ fn replica(replica: &ReplicaState, extent: &Extent) -> Markup {
                 (extent.rest(replica.lacks.len(), ROWS, "more version"))
             }
             @for one in extent.first(&replica.rows, ROWS) { (row(one, extent)) }
-            (extent.rest(replica.rows.len(), ROWS, "more row"))
+            (extent.uncounted_rest(replica.rows.len(), ROWS))
         }
     }
 }
@@ -181,7 +203,7 @@ fn row(row: &RowState, extent: &Extent) -> Markup {
         div.siblings {
             @for version in extent.first(&row.versions, ROWS) {
                 div {
-                    @if !version.body.is_empty() { (extent.text(&version.body)) }
+                    @if !version.body.is_empty() { (extent.cut_text(&version.body)) }
                     small.muted {
                         (version.dot) " · " (format_age(now_ms.saturating_sub(version.hlc_ms))) " \
                             ago"
@@ -200,5 +222,6 @@ fn row(row: &RowState, extent: &Extent) -> Markup {
 const ROWS: usize = 20;
 /// Escapes and indentation make a page several times as large as the contents.
 const MAX_WHOLE: usize = 8 << 20;
+const ALONE: &str = "Only one replica has answered, so it may lack writes that the others have.";
 const TOO_LARGE: &str =
     "This key holds more than 8 MiB, which is too much for a page. Read it with `starling get`.";

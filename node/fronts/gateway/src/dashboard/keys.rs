@@ -14,7 +14,7 @@ use super::contents::Extent;
 use super::layout::{self, failure, prose};
 use super::names::{key_list, name};
 use super::{find, key};
-use crate::api::{filters, list_keys};
+use crate::api::{cursor_unless_at_end, filters, list_keys};
 use crate::forms::Encoding;
 use crate::problem::Problem;
 use crate::rights::{Asker, check_bucket};
@@ -54,6 +54,12 @@ pub(super) struct Choice {
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) descending: bool,
     pub(super) cursor: String,
+}
+
+/// A part of a page, and about how much of the stored contents had to be read for it.
+pub(super) struct Shown {
+    pub(super) markup: Markup,
+    pub(super) bytes_read: usize,
 }
 
 /// The subjects of the page.
@@ -141,6 +147,7 @@ pub(super) async fn page(
             Ok(buckets) => Ok(tiles(listed.insert(buckets))),
             Err(error) => Err(error.into()),
         },
+        Subject::Key if !choice.whole => Ok(Box::pin(live_key(&gateway, &user, &choice)).await),
         _ => Box::pin(in_bucket(&gateway, &user, &choice, subject)).await,
     };
     let map = gateway.client.topology();
@@ -171,6 +178,33 @@ pub(super) async fn page(
     Ok(layout::page("Keys", &user, &view, &main))
 }
 
+/// Shows the beginning of a key. A refusal is live too, so that it replaces the contents of an open
+/// page. A large key is not live, because each refresh would read all of it from every replica.
+async fn live_key(gateway: &Gateway, user: &User, choice: &Choice) -> Markup {
+    let shown = async {
+        check_bucket(user, &choice.bucket, Access::Read)?;
+        let key = choice.key()?;
+        let whole = Choice {
+            whole: true,
+            ..Choice::of(&choice.bucket, Some(&key))
+        };
+        let extent = Extent::Beginning(whole.link());
+        key::show(gateway, &choice.bucket, &key, &extent).await
+    };
+    match shown.await {
+        Ok(Shown { markup, bytes_read }) if bytes_read > MAX_LIVE_BYTES => html! {
+            div #key {
+                p.banner {
+                    "This key is large, so the page is not updated. "
+                    a href=(choice.link()) { "Read it again" }
+                }
+                (markup)
+            }
+        },
+        shown => html! { div #key data-live { (or_failure(shown.map(|shown| shown.markup))) } },
+    }
+}
+
 async fn in_bucket(
     gateway: &Gateway,
     user: &User,
@@ -189,8 +223,8 @@ async fn in_bucket(
         }
         Subject::Search => {
             let indexes = find::indexes(gateway, bucket).await?;
-            let hits = find::hits(gateway, &indexes, choice).await;
-            html! { (find::form(&indexes, choice)) (or_failure(hits)) }
+            let result = find::result(gateway, &indexes, choice).await;
+            html! { (find::form(&indexes, choice)) (result) }
         }
         Subject::SortKeys => {
             let bucket = gateway.bucket(bucket).await?;
@@ -198,28 +232,20 @@ async fn in_bucket(
                 return Err(Problem::bad_request(UNORDERED));
             }
             match sort_keys(gateway, &bucket, &key, choice, bucket.r).await? {
-                Some(list) => list,
+                Some(list) => list.markup,
                 None => html! { section.card { "No sort keys were found. " (NEEDS_KEY) } },
             }
         }
         // All contents may be too large to be fetched each second.
-        Subject::Key if choice.whole => {
+        Subject::Key => {
             let shown = key::show(gateway, bucket, &key, &Extent::Whole).await?;
             html! {
                 p.muted {
                     "This page shows all contents, and is not updated. "
                     a href=(Choice::of(bucket, Some(&key)).link()) { "Back to the live view" }
                 }
-                div #key { (shown) }
+                div #key { (shown.markup) }
             }
-        }
-        Subject::Key => {
-            let whole = Choice {
-                whole: true,
-                ..Choice::of(bucket, Some(&key))
-            };
-            let shown = key::show(gateway, bucket, &key, &Extent::Beginning(whole.link())).await;
-            html! { div #key data-live { (or_failure(shown)) } }
         }
     })
 }
@@ -250,10 +276,17 @@ async fn listing(gateway: &Gateway, choice: &Choice) -> Result<Markup, Problem> 
     }
     let bucket = &choice.bucket;
     let cursor = Some(choice.cursor.as_str()).filter(|cursor| !cursor.is_empty());
-    let all = gateway.client.bucket(bucket).keys();
-    let (mut keys, cursor) = list_keys(all.passing(choice.filters()?), cursor, PAGE.into()).await?;
+    let filters = choice.filters()?;
+    let all = || {
+        gateway
+            .client
+            .bucket(bucket)
+            .keys()
+            .passing(filters.clone())
+    };
+    let (mut keys, cursor) = list_keys(all(), cursor, PAGE.into()).await?;
     keys.sort();
-    let more = choice.resumed(cursor);
+    let more = choice.resumed(cursor_unless_at_end(all(), cursor).await);
     Ok(html! {
         section.card { h2 { "Some keys of " (bucket) } (key_list(bucket, &keys, more.as_ref())) }
     })
@@ -267,13 +300,24 @@ pub(super) async fn sort_keys(
     prefix: &Key,
     choice: &Choice,
     r: u8,
-) -> Result<Option<Markup>, Problem> {
+) -> Result<Option<Shown>, Problem> {
     let keys = gateway.client.bucket(&bucket.name);
-    let scan = keys.scan_states(&prefix.partition, bucket.kind).r(r);
-    let scan = scan.prefix(&prefix.sort).passing(choice.filters()?);
-    let mut scan = scan.page_size(PAGE.into()).resume(&choice.cursor);
+    let filters = choice.filters()?;
+    let all = || {
+        let scan = keys.scan_states(&prefix.partition, bucket.kind).r(r);
+        let scan = scan.prefix(&prefix.sort).passing(filters.clone());
+        scan.page_size(PAGE.into())
+    };
+    let mut scan = all().resume(&choice.cursor);
+    let page = scan.next_page().await?;
+    let cursor = cursor_unless_at_end(all(), scan.cursor()).await;
+    let sizes = page.iter().map(|(_, read)| match read {
+        Ok(found) => found.value().size(),
+        Err(_) => usize::MAX,
+    });
+    let bytes_read = sizes.fold(0, usize::saturating_add);
     // A key that is too large to be read must not hide the others.
-    let keys = Vec::from_iter(scan.next_page().await?.into_iter().map(|(key, _)| key));
+    let keys = Vec::from_iter(page.into_iter().map(|(key, _)| key));
     let first_page = Choice {
         find: true,
         filter: choice.filter.clone(),
@@ -285,10 +329,10 @@ pub(super) async fn sort_keys(
         within: partition.key.clone(),
         ..partition
     };
-    let more = first_page.resumed(scan.cursor());
+    let more = first_page.resumed(cursor);
     let has_sort_keys = keys.iter().any(|key| !key.sort.is_empty());
     Ok((has_sort_keys || !choice.filter.is_empty()).then(|| {
-        html! {
+        let markup = html! {
             section.card {
                 div.heading {
                     h2 { "Sort keys of " (name(&prefix.partition)) }
@@ -298,7 +342,8 @@ pub(super) async fn sort_keys(
                 }
                 (key_list(&bucket.name, &keys, more.as_ref()))
             }
-        }
+        };
+        Shown { markup, bytes_read }
     }))
 }
 
@@ -316,6 +361,8 @@ fn or_failure(shown: Result<Markup, Problem>) -> Markup {
 }
 
 pub(super) const PAGE: u16 = 60;
+/// The most contents that a page reads again each second.
+const MAX_LIVE_BYTES: usize = 256 << 10;
 const SEARCH: [&str; 9] = [
     "field",
     "members",

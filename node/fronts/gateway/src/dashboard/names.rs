@@ -8,7 +8,9 @@ use starling::Key;
 /// Lists keys, with the link to the next page if there are `more`.
 pub(super) fn key_list(bucket: &str, keys: &[Key], more: Option<&Choice>) -> Markup {
     html! {
-        @if keys.is_empty() { p.muted { "No keys were found." } }
+        @if keys.is_empty() {
+            p.muted { "No keys were found" @if more.is_some() { " so far" } "." }
+        }
         ul.names { @for key in keys { li { (key_link(bucket, key)) } } }
         (next_page(more))
     }

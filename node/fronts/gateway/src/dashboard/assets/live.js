@@ -35,7 +35,8 @@ function updateUnlessInUse(part, fresh) {
     (link === document.activeElement || link.matches(":hover")) &&
     link.getAttribute("href") !== freshLinks[at]?.getAttribute("href")
   );
-  if (wouldMislead) return false;
+  // A refusal has no links, and must replace the contents at once.
+  if (wouldMislead && freshLinks.length > 0) return false;
   const focused = links.findIndex((link) => link === document.activeElement);
   update(part, fresh);
   // A new banner above the link moves it to another element.
