@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::redis_server::{Found, RedisServer, figure};
 use crate::commands::{Command, option_for_lock, why_refused};
 use listener::DATABASES;
-use views::text::{excerpt, format_ttl, group_digits};
+use views::text::{excerpt, format_ttl, quantity};
 
 /// The result of a check: the commands and keys that would not work in Starling.
 #[derive(Debug, Default, Serialize)]
@@ -75,9 +75,9 @@ pub async fn check(server: &RedisServer, sample: usize) -> anyhow::Result<Fit> {
         }
     }
     if fit.sampled_keys < fit.all_keys {
-        let left = group_digits(fit.all_keys - fit.sampled_keys);
+        let left = quantity(fit.all_keys - fit.sampled_keys, "key");
         fit.unseen
-            .push(format!("{left} keys were not read. --sample reads more."));
+            .push(format!("The sample left out {left}. --sample reads more."));
     }
     if !server.database(0).await?.has_tracking().await {
         fit.unseen.push(UNTRACKED.to_owned());

@@ -12,7 +12,7 @@ use super::word_count::{WORDS, WordCounts};
 use starling::{Client, Error};
 use views::clock::Stopwatch;
 use views::report::ClusterReport;
-use views::text::group_digits;
+use views::text::{group_digits, quantity};
 
 /// The expected content of a key.
 #[derive(Debug, Clone)]
@@ -147,8 +147,8 @@ async fn compare_bucket(
             watch.elapsed(),
         )?;
     } else {
-        let differing = differences.len();
-        steps.event(format_args!("{differing} differences in {count} {noun}"))?;
+        let differing = quantity(differences.len() as u64, "difference");
+        steps.event(format_args!("{differing} in {count} {noun}"))?;
     }
     Ok(differences)
 }

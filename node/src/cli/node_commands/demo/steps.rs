@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Output;
 use client_commands::output::Style;
 use views::clock::Stopwatch;
-use views::text::{group_digits, seconds};
+use views::text::{quantity, seconds};
 
 /// Prints the steps of the demo.
 #[derive(Debug, Clone, Copy)]
@@ -65,10 +65,8 @@ impl Steps {
             let word = self.output.styled(Style::Good, "Everything is equal.");
             return self.plain(format_args!("{word} {took} in all."));
         }
-        let count = group_digits(differences.len() as u64);
-        let word = self
-            .output
-            .styled(Style::Error, format_args!("{count} differences."));
+        let count = quantity(differences.len() as u64, "difference");
+        let word = self.output.styled(Style::Error, format_args!("{count}."));
         self.plain(format_args!("{word} The first of them:"))?;
         for difference in differences.iter().take(MAX_SHOWN) {
             self.plain(format_args!("  {difference}"))?;

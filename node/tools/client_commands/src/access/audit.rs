@@ -9,7 +9,7 @@ use crate::output::{Output, TableCell};
 use starling::wire::{MissingRight, Role, validate_bucket_name};
 use starling::{AccessAudit, Client, Right};
 use views::fan_out::{ask_all_nodes, require_one};
-use views::text::{format_age, group_digits};
+use views::text::{format_age, group_digits, quantity};
 
 /// What all nodes have seen.
 struct ClusterAudit {
@@ -115,9 +115,8 @@ impl ClusterAudit {
         }
         if *omitted > 0 {
             output.note(format_args!(
-                "warning: {} more requests did not fit into the list; a grant makes room for later \
-                 ones",
-                group_digits(*omitted)
+                "warning: {} did not fit into the list; a grant makes room for later ones",
+                quantity(*omitted, "more request")
             ));
         }
         Ok(())

@@ -11,7 +11,7 @@ use super::worker::OperationTally;
 use super::{BenchOptions, Output};
 use crate::output::{Style, TableCell};
 use starling::Durability;
-use views::text::{group_digits, per_second, seconds};
+use views::text::{group_digits, per_second, quantity, seconds};
 
 /// The result of a benchmark.
 pub(super) struct BenchReport<'a> {
@@ -77,7 +77,7 @@ impl<'a> BenchReport<'a> {
         self.print_elements(output)?;
         self.print_processor(output)?;
         for (message, count) in &self.tally.errors {
-            let error = format_args!("{count} operations failed: {message}").to_string();
+            let error = format!("{} failed: {message}", quantity(*count, "operation"));
             output.note(output.styled(Style::Error, error));
         }
         Ok(())
@@ -100,9 +100,9 @@ impl<'a> BenchReport<'a> {
     fn warn_of_missed_operations(&self, output: Output) {
         if self.missed > 0 {
             let warning = format!(
-                "the rate was not reached: {} operations were due and did not start before the \
-                 end, so they are missing from the latencies",
-                group_digits(self.missed)
+                "the rate was not reached: the latencies leave out {} that came due and did not \
+                 start before the end",
+                quantity(self.missed, "operation")
             );
             output.note(output.styled(Style::Warning, warning));
         }

@@ -81,8 +81,11 @@ impl RefillStatus {
             Some(seconds) => format!("{rate} a second, about {} left", time(seconds)),
             None => format!("{rate} a second, no estimate of the time left yet"),
         };
-        let (vnodes, rows) = (quantity(self.vnodes_left, "vnode"), group_digits(self.rows));
-        format!("{name} has {vnodes} left to copy: {rows} rows so far, {outlook}.")
+        let (vnodes, rows) = (
+            quantity(self.vnodes_left, "vnode"),
+            quantity(self.rows, "row"),
+        );
+        format!("{name} has {vnodes} left to copy: {rows} so far, {outlook}.")
     }
 }
 
