@@ -1,13 +1,16 @@
 //! Reads and writes gzip and zstd files. The name of a file decides how it is written, and its
 //! first bytes how it is read.
+//!
+//! A written file is one gzip member or one zstd frame, because some libraries silently stop after
+//! the first. Still it can be cut off and continued wherever it was flushed.
 
 use std::fs::File;
-use std::io::{self, BufWriter, Read, Seek, Write};
+use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use flate2::read::MultiGzDecoder;
-use flate2::write::GzEncoder;
+use flate2::read::{DeflateDecoder, MultiGzDecoder};
+use flate2::{Compress, Crc, CrcReader, FlushCompress};
 
 use crate::exit::UsageError;
 
@@ -17,11 +20,24 @@ enum Compression {
     Zstd,
 }
 
-/// Writes each buffer as a complete gzip member or zstd frame. Readers join those, so a file can be
-/// cut off and continued wherever it was flushed.
-struct Compressed {
+/// The destination of an export.
+pub(crate) struct Writer(BufWriter<Encoder>);
+
+enum Encoder {
+    Plain(Box<dyn Write>),
+    Gzip(GzipMember),
+    Zstd(zstd::Encoder<'static, File>),
+}
+
+/// Compresses each buffer by itself, into deflate blocks that end on a whole byte (RFC 1952).
+///
+/// ```text
+///   header | blocks of a buffer | blocks of a buffer | .. | empty last block | CRC-32 | length
+/// ```
+struct GzipMember {
     file: File,
-    compression: Compression,
+    /// The checksum and length of the content so far.
+    crc: Crc,
 }
 
 /// Adds the name of the format to the errors of a decoder, which say little by themselves.
@@ -62,23 +78,103 @@ pub(crate) fn decompress(mut file: File, path: &Path) -> anyhow::Result<Box<dyn 
     )
 }
 
-/// Returns a writer that compresses as the name of the file says.
-pub(crate) fn compressing(path: &Path, file: File) -> BufWriter<Box<dyn Write>> {
-    match compression_of(path) {
-        Some(compression) => {
-            BufWriter::with_capacity(FRAME_BYTES, Box::new(Compressed { file, compression }))
+impl Writer {
+    pub(crate) fn stdout() -> Self {
+        Self(BufWriter::new(Encoder::Plain(Box::new(io::stdout()))))
+    }
+
+    /// Compresses as the name of the file says. The file is empty, or ends where an earlier writer
+    /// was flushed.
+    pub(crate) fn continuing(path: &Path, mut file: File) -> io::Result<Self> {
+        file.seek(SeekFrom::End(0))?;
+        let encoder = match compression_of(path) {
+            Some(Compression::Gzip) => Encoder::Gzip(GzipMember::continuing(file)?),
+            Some(Compression::Zstd) => Encoder::Zstd(continue_frame(path, file)?),
+            None => Encoder::Plain(Box::new(file)),
+        };
+        Ok(Self(BufWriter::with_capacity(BUFFER_BYTES, encoder)))
+    }
+
+    pub(crate) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_all(bytes)
+    }
+
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+
+    /// Writes the end of the file.
+    pub(crate) fn finish(self) -> io::Result<()> {
+        match self.0.into_inner()? {
+            Encoder::Plain(mut plain) => plain.flush(),
+            Encoder::Gzip(member) => member.finish(),
+            Encoder::Zstd(frame) => frame.finish().map(drop),
         }
-        None => BufWriter::new(Box::new(file)),
     }
 }
 
-/// Flushes a writer for the last time.
-pub(crate) fn finish_compressing(writer: &mut BufWriter<Box<dyn Write>>) -> io::Result<()> {
-    if writer.buffer().is_empty() {
-        // The output may be empty, and even that needs a frame.
-        let _written = writer.get_mut().write(&[])?;
+impl GzipMember {
+    /// Reads what the file already has, for its checksum.
+    fn continuing(mut file: File) -> io::Result<Self> {
+        let mut crc = Crc::new();
+        let length = file.stream_position()?;
+        if length > 0 {
+            let start = file.seek(SeekFrom::Start(GZIP_HEADER.len() as u64))?;
+            let blocks = (&file).chain(&LAST_BLOCK[..]);
+            let mut content = CrcReader::new(DeflateDecoder::new(blocks));
+            io::copy(&mut content, &mut io::sink())?;
+            if start + content.get_ref().total_in() < length {
+                return Err(io::Error::other("it has several gzip members"));
+            }
+            crc.combine(content.crc());
+        }
+        Ok(Self { file, crc })
     }
-    writer.flush()
+
+    fn compress(&mut self, bytes: &[u8]) -> io::Result<()> {
+        // Even data that does not compress fits, so one call takes all of it.
+        let mut blocks = Vec::with_capacity(2 * bytes.len() + 1_024);
+        let mut deflate = Compress::new(flate2::Compression::default(), false);
+        deflate.compress_vec(bytes, &mut blocks, FlushCompress::Sync)?;
+        if deflate.total_in() < bytes.len() as u64 || blocks.len() == blocks.capacity() {
+            return Err(io::Error::other("gzip has not compressed all data"));
+        }
+        self.crc.update(bytes);
+        self.append(&blocks)
+    }
+
+    fn finish(mut self) -> io::Result<()> {
+        let [sum, length] = [self.crc.sum(), self.crc.amount()].map(u32::to_le_bytes);
+        self.append(&[&LAST_BLOCK[..], &sum, &length].concat())
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.file.stream_position()? == 0 {
+            self.file.write_all(&GZIP_HEADER)?;
+        }
+        self.file.write_all(bytes)
+    }
+}
+
+/// Compresses the content of an unfinished zstd file again. A frame depends on the state of its
+/// encoder, so no other encoder can append to it.
+fn continue_frame(path: &Path, mut file: File) -> io::Result<zstd::Encoder<'static, File>> {
+    let mut frame = zstd::Encoder::new(file.try_clone()?, zstd::DEFAULT_COMPRESSION_LEVEL)?;
+    frame.include_checksum(true)?;
+    if file.stream_position()? == 0 {
+        return Ok(frame);
+    }
+    let mut earlier = tempfile::tempfile_in(std::path::absolute(path)?.with_file_name(""))?;
+    file.rewind()?;
+    io::copy(&mut file, &mut earlier)?;
+    earlier.rewind()?;
+    file.rewind()?;
+    file.set_len(0)?;
+    match io::copy(&mut zstd::Decoder::new(earlier)?, &mut frame) {
+        // The earlier frame has no end.
+        Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
+        _ => frame.flush().map(|()| frame),
+    }
 }
 
 /// Refuses to write a file whose name promises a compression that `import` does not read.
@@ -116,26 +212,21 @@ fn has_extension(path: &Path, names: &[&str]) -> bool {
         .any(|name| extension.eq_ignore_ascii_case(name))
 }
 
-impl Write for Compressed {
+impl Write for Encoder {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self.compression {
-            Compression::Gzip => {
-                let mut encoder = GzEncoder::new(&self.file, flate2::Compression::default());
-                encoder.write_all(bytes)?;
-                encoder.finish()?;
-            }
-            Compression::Zstd => {
-                let mut encoder = zstd::Encoder::new(&self.file, zstd::DEFAULT_COMPRESSION_LEVEL)?;
-                encoder.include_checksum(true)?;
-                encoder.write_all(bytes)?;
-                encoder.finish()?;
-            }
+        match self {
+            Self::Plain(plain) => plain.write(bytes),
+            Self::Gzip(member) => member.compress(bytes).map(|()| bytes.len()),
+            Self::Zstd(frame) => frame.write(bytes),
         }
-        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        match self {
+            Self::Plain(plain) => plain.flush(),
+            Self::Gzip(_) => Ok(()),
+            Self::Zstd(frame) => frame.flush(),
+        }
     }
 }
 
@@ -152,4 +243,51 @@ impl<R: Read> Read for Decompressed<R> {
     }
 }
 
-const FRAME_BYTES: usize = 1 << 20;
+const BUFFER_BYTES: usize = 1 << 20;
+/// Deflate, without a name or a time, from an unknown system.
+const GZIP_HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
+/// An empty deflate block that is marked as the last.
+const LAST_BLOCK: [u8; 2] = [3, 0];
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::io::{Read, Seek};
+
+    use flate2::read::GzDecoder;
+
+    use super::Writer;
+
+    #[test]
+    fn a_file_is_one_member_or_frame_however_often_it_is_continued() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut text = |length| Vec::from_iter((0..length).map(|_| random.u8(b'a'..=b'z')));
+        let runs = [text(0), text(1_100_000), text(0), text(70_000), text(1)];
+        for (name, count) in [("a.gz", 0), ("b.gz", 5), ("a.zst", 0), ("b.zst", 5)] {
+            let path = directory.path().join(name);
+            let mut file = File::create_new(&path).unwrap();
+            let open = |file: &File| Writer::continuing(&path, file.try_clone().unwrap()).unwrap();
+            for run in &runs[..count] {
+                let mut writer = open(&file);
+                for line in run.chunks(1_000) {
+                    writer.write_all(line).unwrap();
+                }
+                writer.flush().unwrap();
+                let saved = file.metadata().unwrap().len();
+                writer.write_all(b"after the saved progress").unwrap();
+                drop(writer);
+                file.set_len(saved).unwrap();
+            }
+            open(&file).finish().unwrap();
+            file.rewind().unwrap();
+            let mut first: Box<dyn Read> = match path.extension().unwrap() == "gz" {
+                true => Box::new(GzDecoder::new(file)),
+                false => Box::new(zstd::Decoder::new(file).unwrap().single_frame()),
+            };
+            let mut content = Vec::new();
+            first.read_to_end(&mut content).unwrap();
+            assert!(content == runs[..count].concat(), "{name}");
+        }
+    }
+}

@@ -6,8 +6,8 @@
 //! The progress also names the generation of the bucket, so that no file mixes the keys of two.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufWriter, Read, Seek, Write};
-use std::os::unix::fs::FileExt;
+use std::io::{self, Read};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::table::{COLUMNS, Lines};
-use crate::compression::{compressing, decompress, finish_compressing};
+use crate::compression::{Writer, decompress};
 use crate::output::Output;
 use crate::progress_file::{JobLock, progress_path};
 use crate::terminal::Content;
@@ -28,7 +28,7 @@ use views::generation::Generation;
 
 /// Writes the lines of an export.
 pub(super) struct Sink {
-    writer: BufWriter<Box<dyn Write>>,
+    writer: Writer,
     /// The output file and its progress; `None` for standard output.
     output: Option<OutputFile>,
     /// How to print to standard output; `None` for a file.
@@ -90,7 +90,7 @@ impl Sink {
     /// Writes to standard output.
     pub(super) fn stdout(output: Output, content: Content) -> Self {
         Self {
-            writer: BufWriter::new(Box::new(io::stdout())),
+            writer: Writer::stdout(),
             output: None,
             stdout: Some((output, content)),
             formulas: 0,
@@ -119,7 +119,8 @@ impl Sink {
         };
         let mut options = OpenOptions::new();
         let options = options.read(true).write(true).create(true).truncate(false);
-        let mut file = options.open(path).with_context(|| name.to_string())?;
+        let file = options.mode(0o600).open(path);
+        let file = file.with_context(|| name.to_string())?;
         let is_empty = file.metadata()?.len() == 0;
         // Records without their keys look like any other file, so the digest must recognise them.
         let is_checked = progress.as_ref().is_some_and(|saved| saved.bytes > 0);
@@ -150,10 +151,12 @@ impl Sink {
         progress.generation = generation;
         check_unchanged(&file, path, &progress)?;
         file.set_len(progress.bytes)?;
-        file.seek(io::SeekFrom::End(0))?;
+        let writer = Writer::continuing(path, file.try_clone()?).with_context(|| {
+            format!("{name} cannot be continued; nothing was exported: overwrite it with --restart")
+        })?;
         let cursor = progress.cursor.clone();
         let mut sink = Self {
-            writer: compressing(path, file.try_clone()?),
+            writer,
             stdout: None,
             formulas: progress.formulas,
             has_formula: progress.has_formula && cursor.is_some(),
@@ -242,7 +245,7 @@ impl Sink {
         output.progress.formulas = self.formulas;
         output.progress.has_formula = self.has_formula;
         let bytes = serde_json::to_vec(&output.progress)?;
-        replace_file(&progress_path(&output.path), &bytes, FileAccess::Everyone).context(
+        replace_file(&progress_path(&output.path), &bytes, FileAccess::Owner).context(
             "the progress could not be saved; the data exported so far remains in the file",
         )
     }
@@ -255,8 +258,8 @@ impl Sink {
     }
 
     /// Completes the output, and removes the progress file.
-    pub(super) fn finish(mut self) -> anyhow::Result<()> {
-        finish_compressing(&mut self.writer).context("writing the export")?;
+    pub(super) fn finish(self) -> anyhow::Result<()> {
+        self.writer.finish().context("writing the export")?;
         let Some(output) = self.output else {
             return Ok(());
         };
@@ -354,7 +357,6 @@ const CHECKED_BYTES: u64 = 64 << 10;
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::io::Write;
     use std::path::Path;
 
     use super::{Duration, Existing, Generation, Lines, Sink, decompress, progress_path};

@@ -1,6 +1,5 @@
 //! `export --redis` and `import --redis`: a database as JSON, with one [key](Record) on each line.
 
-use std::io::{BufWriter, Write};
 use std::path::Path;
 
 use anyhow::{Context, ensure};
@@ -9,7 +8,7 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use super::keys::{Database, ttl};
-use crate::compression::{compressing, finish_compressing};
+use crate::compression::Writer;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::progress_file::{JobLock, progress_path};
@@ -21,7 +20,7 @@ use views::text::{escape, group_digits, quantity};
 
 type Line = (Vec<u8>, Record);
 /// The output under its temporary name, and the writer for it.
-type StagedFile = (NamedTempFile, BufWriter<Box<dyn Write>>);
+type StagedFile = (NamedTempFile, Writer);
 
 impl Database {
     /// A file appears only when it is complete.
@@ -45,7 +44,7 @@ impl Database {
             let line = record.to_json(&key);
             count += 1;
             match &mut file {
-                Some((_, writer)) => writeln!(writer, "{line}")?,
+                Some((_, writer)) => writer.write_all(format!("{line}\n").as_bytes())?,
                 None => output.json(&line)?,
             }
         }
@@ -55,8 +54,8 @@ impl Database {
              incomplete; no file was written: run the command again"
         );
         check_restored(client, &buckets).await?;
-        if let Some(((file, mut writer), path)) = file.zip(path) {
-            finish_compressing(&mut writer)?;
+        if let Some(((file, writer), path)) = file.zip(path) {
+            writer.finish()?;
             file.as_file().sync_all()?;
             file.persist(path)?;
         }
@@ -146,7 +145,7 @@ fn prepare(path: &Path, existing: Existing) -> anyhow::Result<StagedFile> {
     let directory = std::path::absolute(path)?.with_file_name("");
     let file = NamedTempFile::with_prefix_in(".starling-", directory);
     let file = file.with_context(|| format!("{shown} cannot be created"))?;
-    let writer = compressing(path, file.as_file().try_clone()?);
+    let writer = Writer::continuing(path, file.as_file().try_clone()?)?;
     Ok((file, writer))
 }
 
