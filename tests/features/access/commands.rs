@@ -80,6 +80,15 @@ async fn only_its_own_buckets(cluster: &Cluster, shop: &CertificateFiles) -> any
             .await?
             .expect(1, &["access grant shop read payroll"])?;
     }
+    let admin = cluster.client().await?;
+    cluster
+        .run_line("put payroll bob 1 --sort may")
+        .await?
+        .expect(0, &[])?;
+    everywhere(|| admin.grant("shop", &[Right::Write], &["payroll"])).await?;
+    let deleted = as_shop("delete payroll bob").await?;
+    ensure!(deleted.code == 0 && deleted.err.is_empty(), "{deleted:?}");
+    everywhere(|| admin.revoke("shop", &[Right::Write], &["payroll"])).await?;
     as_shop("put payroll eve top-secret")
         .await?
         .expect(1, &["lacks `write`"])?;
@@ -95,7 +104,6 @@ async fn only_its_own_buckets(cluster: &Cluster, shop: &CertificateFiles) -> any
         list.out.contains("carts") && !list.out.contains("payroll"),
         "{list:?}"
     );
-    let admin = cluster.client().await?;
     everywhere(|| admin.grant("shop", &[Right::Monitor], &[])).await?;
     let status = as_shop("status --json").await?;
     ensure!(

@@ -62,7 +62,7 @@ async fn a_refusal_shows_little_of_a_long_input() -> anyhow::Result<()> {
     fs::write(&file, long.repeat(10))?;
     for line in [
         format!("incr hits k {long}"),
-        format!("put users k @{long}"),
+        format!("put users k --file {long}"),
         format!("node info {long}"),
         format!("config check --config {}", file.display()),
     ] {

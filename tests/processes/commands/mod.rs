@@ -4,6 +4,7 @@
 mod bench;
 mod buckets;
 mod certificates;
+mod lost_writes;
 mod messages;
 mod on_call;
 mod package;
@@ -12,6 +13,7 @@ mod size_limits;
 mod status;
 mod tables;
 mod terminal;
+mod values;
 
 use anyhow::{Context, ensure};
 use serde_json::Value;

@@ -43,7 +43,7 @@ const PRINTS: &[&str] = &[
     "mget values TEXT-missing",
     "export TEXT",
     "node info TEXT",
-    "put values k @TEXT",
+    "put values k --file TEXT",
     "get values k -r TEXT",
     "import table.csv --bucket sets --key-field TEXT --value-field id",
     "import table.csv --bucket sets --key-field id --value-field id",

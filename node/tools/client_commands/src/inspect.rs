@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
-use super::data::KeyArgs;
+use super::data::{KeyArgs, other_keys};
 use super::exit::Exit;
 use super::output::{Output, Style};
 use crate::text::bytes_json;
@@ -26,6 +26,17 @@ pub async fn run(client: &Client, target: &KeyArgs, output: Output) -> anyhow::R
         output.json(&to_json(&inspection))?;
     } else {
         print(&inspection, target, output)?;
+    }
+    // This command is also for keys that have lost their quorum.
+    let is_counted = |replica: &&ReplicaState| replica.error.is_empty() && !replica.catching_up;
+    let answered = inspection.replicas.iter().filter(is_counted).count();
+    if let Ok(answered @ 1..) = u8::try_from(answered)
+        && let Ok(Some(others)) = other_keys::find(client, target, Some(answered)).await
+    {
+        let advice = others.advice;
+        output.note(format_args!(
+            "this is only the key without a sort key; {advice}"
+        ));
     }
     Ok(if inspection.equal {
         Exit::Done

@@ -1,33 +1,18 @@
-//! Reads values and lines that the user has typed.
+//! Reads lines that the user has typed, and formats words for them.
 
 use std::fs;
-use std::io::Read;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::Context;
 use serde_json::{Value, json};
 
 use super::exit::UsageError;
 pub use common::shell::shell_word;
 use views::bytes::JsonBytes;
 
-/// Reads a value that the command line gives as the text itself, as `@FILE`, or as `-` for standard
-/// input.
-pub(crate) fn read_value(argument: &str) -> anyhow::Result<Vec<u8>> {
-    if argument == "-" {
-        let mut bytes = Vec::new();
-        std::io::stdin()
-            .lock()
-            .read_to_end(&mut bytes)
-            .context("standard input could not be read; nothing was sent")?;
-        return Ok(bytes);
-    }
-    match argument.strip_prefix('@') {
-        Some(path) => {
-            fs::read(path).with_context(|| format!("{path} could not be read; nothing was sent"))
-        }
-        None => Ok(argument.as_bytes().to_vec()),
-    }
+/// Formats a time since the Unix epoch in UTC, such as `2031-05-04T09:30:00Z`.
+pub fn date(time: Duration) -> String {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + time.min(LAST_DATE)).to_string()
 }
 
 /// Converts bytes to JSON.
@@ -81,6 +66,9 @@ pub fn is_file(path: &Path) -> bool {
 fn is_shell_command(words: &[String], word: Option<&str>) -> bool {
     words.is_empty() && word.is_none()
 }
+
+/// The end of the year 9999. Later times have no RFC 3339 form.
+const LAST_DATE: Duration = Duration::from_secs(253_402_300_799);
 
 #[cfg(test)]
 mod tests {

@@ -5,9 +5,10 @@ use std::str::FromStr;
 use clap::{Parser, Subcommand};
 use serde_bytes::ByteBuf;
 
+use super::value_files::ValueArgs;
 use super::{kind_parser_of, set};
 use crate::exit::UsageError;
-use crate::text::{read_value, split_line};
+use crate::text::split_line;
 use starling::wire::{FieldPath, Mutation};
 use starling::{Kind, MapEdits};
 
@@ -99,7 +100,8 @@ enum SketchChange {
 #[derive(Debug, Clone, clap::Args)]
 struct ValueChange {
     field: FieldPath,
-    value: String,
+    #[command(flatten)]
+    value: ValueArgs,
 }
 
 #[derive(Debug, Clone, clap::Args)]
@@ -144,7 +146,7 @@ impl FieldChange {
     /// Returns the path of the field and the mutation.
     pub(super) fn into_mutation(self) -> anyhow::Result<(FieldPath, FieldMutation)> {
         let (field, kind, mutation) = match self.0 {
-            ChangeCommand::Put(put) => (put.field, Kind::Value, assign(&put.value)?),
+            ChangeCommand::Put(put) => (put.field, Kind::Value, assign(put.value)?),
             ChangeCommand::Incr { field, amount } => {
                 (field, Kind::Counter, Mutation::Increment(amount))
             }
@@ -154,7 +156,7 @@ impl FieldChange {
                 (set.field, set.kind, Mutation::Remove(bytes(set.elements)))
             }
             ChangeCommand::Register(RegisterChange::Set(set)) => {
-                (set.field, Kind::Register, assign(&set.value)?)
+                (set.field, Kind::Register, assign(set.value)?)
             }
             ChangeCommand::Max(NumberChange::Offer { field, number }) => {
                 (field, Kind::Max, Mutation::Offer(number))
@@ -195,8 +197,8 @@ impl FieldMutation {
     }
 }
 
-fn assign(value: &str) -> anyhow::Result<Mutation> {
-    Ok(Mutation::Put(ByteBuf::from(read_value(value)?)))
+fn assign(value: ValueArgs) -> anyhow::Result<Mutation> {
+    Ok(Mutation::Put(ByteBuf::from(value.read()?)))
 }
 
 fn bytes(texts: Vec<String>) -> Vec<ByteBuf> {

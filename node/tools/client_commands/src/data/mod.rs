@@ -19,6 +19,7 @@ mod map;
 mod number;
 mod operation;
 mod options;
+pub(crate) mod other_keys;
 mod read;
 mod register;
 mod render;
@@ -28,6 +29,7 @@ mod set;
 mod strong;
 mod target;
 mod value;
+mod value_files;
 pub mod watch;
 mod write;
 
@@ -56,6 +58,7 @@ use set::SetCommand;
 use starling::{Bucket, Client, Kind, Session};
 pub use target::KeyArgs;
 use value::ValueCommand;
+use value_files::ValueFile;
 
 /// Commands that read and write data.
 #[derive(Debug, Clone, Subcommand)]
@@ -122,6 +125,8 @@ struct CommandEnv {
     timeout: Option<Duration>,
     /// How to print.
     output: Output,
+    /// The file that takes the place of standard output for a value that is read.
+    value_file: ValueFile,
 }
 
 impl CommandEnv {
@@ -151,6 +156,7 @@ impl DataCommand {
             session: file.as_ref().map(|file| file.session.clone()),
             timeout: request.timeout,
             output,
+            value_file: ValueFile::default(),
         };
         let result = self.dispatch(&env).await;
         match file {

@@ -42,7 +42,7 @@ pub struct ReadOptions {
 pub struct WriteOptions {
     /// Replicas that must acknowledge the write.
     #[arg(short, long, value_name = "COUNT")]
-    w: Option<u8>,
+    pub(super) w: Option<u8>,
     /// How many of the replicas that acknowledge must be owners of the key.
     #[arg(long, value_name = "COUNT")]
     pw: Option<u8>,

@@ -53,6 +53,10 @@ pub(super) async fn run_any(
         env.output.note("there is no such field");
         return Ok(Exit::Failed);
     }
+    if all.len() > 1 && env.value_file.is_named() {
+        let why = "this name has fields of several kinds; no file was written: pass --kind";
+        return Err(UsageError(why.to_owned()).into());
+    }
     let mut exit = Exit::Done;
     for (kind, state) in &all {
         if all.len() > 1 {
@@ -96,10 +100,13 @@ fn print<T>(
     found: &Found<T>,
 ) -> anyhow::Result<Exit> {
     let output = env.output;
+    env.value_file.write(state)?;
     if output.is_json() {
         output.json(&answer(target, Some((kind, state)), found))?;
     } else {
-        print_state(state, output)?;
+        if !env.value_file.is_named() {
+            print_state(state, output)?;
+        }
         print_notes(env, options, found);
     }
     Ok(report_missing(env, state))

@@ -5,9 +5,9 @@ use serde_bytes::ByteBuf;
 
 use super::options::{ReadOptions, WriteOptions};
 use super::target::TargetArgs;
+use super::value_files::ValueArgs;
 use super::{CommandEnv, read, write};
 use crate::exit::Exit;
-use crate::text::read_value;
 use starling::Kind;
 use starling::wire::Mutation;
 
@@ -18,8 +18,8 @@ pub enum RegisterCommand {
     Set {
         #[command(flatten)]
         target: TargetArgs,
-        /// The value itself, @FILE, or - for standard input.
-        value: String,
+        #[command(flatten)]
+        value: ValueArgs,
         #[command(flatten)]
         options: WriteOptions,
     },
@@ -41,7 +41,7 @@ impl RegisterCommand {
                 options,
             } => {
                 let kind = target.kind(env, &[Kind::Register]).await?;
-                let assigned = Mutation::Put(ByteBuf::from(read_value(&value)?));
+                let assigned = Mutation::Put(ByteBuf::from(value.read()?));
                 let set = target.handle(env).change(kind, assigned);
                 write::run(env, &target, &options, set).await
             }

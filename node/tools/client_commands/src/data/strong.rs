@@ -35,6 +35,7 @@ pub(super) async fn get(
     let ttl = ttl.flatten();
     let (value, version) = found.map(|found| (found.value, found.version)).unzip();
     let state = FieldState::Value(value.into_iter().collect());
+    env.value_file.write(&state)?;
     let output = env.output;
     if output.is_json() {
         let mut answer = target.json();
@@ -45,7 +46,9 @@ pub(super) async fn get(
         answer["ttl_ms"] = json!(ttl.map(milliseconds));
         output.json(&answer)?;
     } else {
-        print_state(&state, output)?;
+        if !env.value_file.is_named() {
+            print_state(&state, output)?;
+        }
         note_ttl(ttl, output);
         output.note(version.map_or_else(
             || "there is no value".to_owned(),

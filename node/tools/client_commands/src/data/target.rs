@@ -17,10 +17,10 @@ pub struct KeyArgs {
     /// The bucket.
     pub(crate) bucket: String,
     /// The partition key, which decides the owners.
-    key: String,
+    pub(super) key: String,
     /// The sort key, which orders the keys that share a partition key.
-    #[arg(long, default_value = "", value_name = "TEXT", help_heading = KEYS)]
-    sort: String,
+    #[arg(long, value_name = "TEXT", help_heading = KEYS)]
+    pub(super) sort: Option<String>,
 }
 
 /// The arguments that name a key, or a field of a map.
@@ -50,7 +50,7 @@ const KEYS: &str = "Options of keys";
 
 impl KeyArgs {
     pub(crate) fn key(&self) -> Key {
-        Key::new(&self.key, &self.sort)
+        Key::new(&self.key, self.sort.as_deref().unwrap_or_default())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::bail;
 use clap::Subcommand;
 use serde_json::json;
 
@@ -9,12 +10,13 @@ use super::options::{ReadOptions, WriteOptions};
 use super::read::exit_of;
 use super::render::{lines, state_json};
 use super::target::TargetArgs;
-use super::{CommandEnv, kind_of, read, strong, write};
+use super::value_files::{ValueArgs, ValueFile};
+use super::{CommandEnv, kind_of, other_keys, read, strong, write};
 use crate::exit::Exit;
 use crate::record_options::RecordOptions;
 use crate::redis::keys::Database;
 use crate::terminal::Content;
-use crate::text::{bytes_json, read_value};
+use crate::text::bytes_json;
 use starling::wire::State;
 use starling::{Error, FieldState, Found, Key};
 use views::text::{escape, milliseconds};
@@ -35,14 +37,16 @@ pub enum ValueCommand {
         #[command(flatten)]
         records: RecordOptions,
         #[command(flatten)]
+        file: ValueFile,
+        #[command(flatten)]
         options: ReadOptions,
     },
     /// Write a value. Without --context it becomes a sibling of the existing value.
     Put {
         #[command(flatten)]
         target: TargetArgs,
-        /// The value itself, @FILE, or - for standard input.
-        value: String,
+        #[command(flatten)]
+        value: ValueArgs,
         /// For a strong key: write only if its value has this version.
         #[arg(long, value_name = "VERSION", conflicts_with = "if_absent")]
         if_version: Option<u64>,
@@ -55,6 +59,10 @@ pub enum ValueCommand {
     /// Delete a key or field of any kind that can be deleted.
     ///
     /// Deletes what --context covers, or without it everything that w owners have.
+    ///
+    /// Without --sort, it deletes only the key that has no sort key, and says if others remain
+    /// under the partition key. Exit code 1 if there are only others. `delete-range` deletes them
+    /// all, and `--sort ''` skips this check.
     Delete {
         #[command(flatten)]
         target: TargetArgs,
@@ -99,8 +107,21 @@ impl ValueCommand {
                 read::run_record(env, &target, &form, &options).await
             }
             Self::Get {
-                target, options, ..
-            } if strong::is_meant(env, &target).await => strong::get(env, &target, &options).await,
+                target,
+                file,
+                options,
+                ..
+            } => {
+                let env = &CommandEnv {
+                    value_file: file,
+                    ..env.clone()
+                };
+                if strong::is_meant(env, &target).await {
+                    strong::get(env, &target, &options).await
+                } else {
+                    read::run_any(env, &target, &options).await
+                }
+            }
             Self::Put {
                 target,
                 value,
@@ -110,7 +131,7 @@ impl ValueCommand {
             } if if_version.is_some() || strong::is_meant(env, &target).await => {
                 let bucket = env.client.strong(&target.key.bucket);
                 let key = target.key.key();
-                let value = read_value(&value)?;
+                let value = value.read()?;
                 let put = if if_absent {
                     bucket.create(key, value)
                 } else {
@@ -118,20 +139,6 @@ impl ValueCommand {
                 };
                 strong::write(env, &target, &options, if_version, put).await
             }
-            Self::Delete {
-                target,
-                if_version,
-                options,
-            } if if_version.is_some() || strong::is_meant(env, &target).await => {
-                let delete = env
-                    .client
-                    .strong(&target.key.bucket)
-                    .delete(target.key.key());
-                strong::write(env, &target, &options, if_version, delete).await
-            }
-            Self::Get {
-                target, options, ..
-            } => read::run_any(env, &target, &options).await,
             Self::Put {
                 target,
                 value,
@@ -139,7 +146,7 @@ impl ValueCommand {
                 options,
                 ..
             } => {
-                let put = target.handle(env).put(read_value(&value)?);
+                let put = target.handle(env).put(value.read()?);
                 write::create(env, &target, &options, put).await
             }
             Self::Put {
@@ -148,18 +155,49 @@ impl ValueCommand {
                 options,
                 ..
             } => {
-                let put = target.handle(env).put(read_value(&value)?);
+                let put = target.handle(env).put(value.read()?);
                 write::run(env, &target, &options, put).await
             }
             Self::Delete {
-                target, options, ..
-            } => {
-                let delete = target.handle(env).delete();
-                write::run(env, &target, &options, delete).await
-            }
+                target,
+                if_version,
+                options,
+            } => delete(env, &target, if_version, &options).await,
             Self::Mget { bucket, keys, r } => get_many(env, &bucket, keys, r).await,
         }
     }
+}
+
+async fn delete(
+    env: &CommandEnv,
+    target: &TargetArgs,
+    if_version: Option<u64>,
+    options: &WriteOptions,
+) -> anyhow::Result<Exit> {
+    let key = &target.key;
+    let found = match target.field {
+        Some(_) => Ok(None),
+        None => other_keys::find(&env.client, key, options.w).await,
+    };
+    let exit = if if_version.is_some() || strong::is_meant(env, target).await {
+        let delete = env.client.strong(&key.bucket).delete(key.key());
+        strong::write(env, target, options, if_version, delete).await?
+    } else {
+        write::run(env, target, options, target.handle(env).delete()).await?
+    };
+    match found {
+        Ok(None) => {}
+        // The first try of a repeated operation may have deleted the key.
+        Ok(Some(others)) if others.has_key || options.operation.is_some() => {
+            env.output
+                .note(format_args!("the key was deleted, but {}", others.advice));
+        }
+        Ok(Some(others)) => bail!("there is no key without a sort key, and {}", others.advice),
+        Err(error) => env.output.note(format_args!(
+            "the key was deleted, but keys with a sort key may remain: {error}"
+        )),
+    }
+    Ok(exit)
 }
 
 /// The result of reading one key.
