@@ -4,7 +4,7 @@
 //! releases the lock when the process ends, and a file that is left behind means nothing.
 
 use std::fs::{self, File, TryLockError};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
@@ -25,7 +25,11 @@ impl JobLock {
         };
         let name = path.display();
         loop {
-            let file = File::options().append(true).create(true).open(&path);
+            let file = File::options()
+                .append(true)
+                .create(true)
+                .mode(0o600)
+                .open(&path);
             let file = file.with_context(|| format!("{name} cannot be created"))?;
             match file.try_lock() {
                 Ok(()) => {}

@@ -1,23 +1,21 @@
 //! File system housekeeping for a repository in a local directory.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf, absolute};
 
 use super::BackupId;
 
-/// The directories that were created for a repository, innermost first. Dropping this removes those
-/// that are still empty, so that a refused backup leaves nothing behind.
+/// The directories that were created for a repository, innermost first. Dropping this removes them
+/// up to the first that has content, so that a refused backup leaves nothing behind.
 #[derive(Debug, Default)]
 #[must_use = "dropping this removes the new directory again"]
 pub struct NewDirectories(Vec<PathBuf>);
 
 impl Drop for NewDirectories {
     fn drop(&mut self) {
-        for directory in &self.0 {
-            fs::remove_dir(directory).ok();
-        }
+        self.0.iter().try_for_each(fs::remove_dir).ok();
     }
 }
 
@@ -31,16 +29,22 @@ pub(super) fn advice(kind: io::ErrorKind) -> &'static str {
     }
 }
 
-/// Creates a directory with mode 0700, and syncs its parents to survive a power failure.
+/// Creates a repository's directory and its folders, and syncs their parents to survive a power
+/// failure. Objects are created without a mode, so their folders are closed to other users.
 pub(super) fn create(path: &Path) -> io::Result<NewDirectories> {
     let path = absolute(path)?;
-    let missing = path.ancestors().take_while(|ancestor| !ancestor.exists());
+    let folders = FOLDERS.map(|folder| path.join(folder));
+    let all = folders.iter().map(PathBuf::as_path).chain(path.ancestors());
+    let missing = all.filter(|directory| !directory.exists());
     let new = NewDirectories(missing.map(Path::to_owned).collect());
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(&path)?;
-    let mut parents = path.ancestors().skip(1).take(new.0.len());
+    let mut builder = DirBuilder::new();
+    builder.recursive(true).mode(0o700);
+    for folder in &folders {
+        builder.create(folder)?;
+        // Some shared file systems have no modes, and refuse to change them.
+        fs::set_permissions(folder, Permissions::from_mode(0o700)).ok();
+    }
+    let mut parents = new.0.iter().filter_map(|directory| directory.parent());
     parents.try_for_each(|parent| File::open(parent)?.sync_all())?;
     Ok(new)
 }
@@ -71,3 +75,6 @@ fn staged_for(file: &str) -> Option<&str> {
     let (name, number) = file.split_once('#')?;
     number.parse::<u64>().is_ok().then_some(name)
 }
+
+/// The folders of a repository. Every repository with a backup has content in the first.
+const FOLDERS: [&str; 3] = ["backups", "data", "running"];

@@ -51,11 +51,9 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
             "--keep-journal is 7d at most, and --rate 10kB at least; nothing was done".to_owned()
         ));
     }
+    options.repository.refuse_foreign_directory()?;
     let _new_directories = options.repository.location()?.prepare()?;
     let repository = options.repository.open().await?;
-    if options.repository.is_root_in_foreign_directory() {
-        output.note(FOREIGN_DIRECTORY);
-    }
     let bar = progress_bar::draw(
         None,
         "{bar:30} {pos}/{len} partitions, {msg} read, {eta} left",
@@ -134,6 +132,3 @@ fn print(manifest: &Manifest, output: Output) -> anyhow::Result<Exit> {
 
 const NOT_ENCRYPTED: &str = "warning: the repository is not encrypted, so anyone who can read it \
                              can read all data. To encrypt, start another one with --key-file";
-const FOREIGN_DIRECTORY: &str = "warning: the repository belongs to another user, whose backups \
-    and prunes will fail on root's files. After this backup, give them to that user with \
-    `chown -R`";

@@ -1,11 +1,12 @@
 //! The options that name a repository, and a backup in it.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
+use rustix::process::geteuid;
 
 use crate::exit::UsageError;
 use backup::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};
@@ -43,10 +44,28 @@ impl RepositoryOptions {
         self.key_file.is_some()
     }
 
-    /// Returns true if this process is root's, and the repository is another user's directory.
-    pub(super) fn is_root_in_foreign_directory(&self) -> bool {
-        rustix::process::geteuid().is_root()
-            && std::fs::metadata(&self.repository).is_ok_and(|directory| directory.uid() != 0)
+    /// Refuses a directory of another user, whose backups and prunes would fail on our files.
+    pub(super) fn refuse_foreign_directory(&self) -> anyhow::Result<()> {
+        let Location::Directory(path) = self.location()? else {
+            return Ok(());
+        };
+        // A shared file system may give new files to another user than the one who creates them.
+        let own = tempfile::tempfile_in(&path).and_then(|probe| probe.metadata());
+        let own = own.map_or_else(|_| geteuid().as_raw(), |probe| probe.uid());
+        let owner_of = |path: &Path| Some(std::fs::metadata(path).ok()?.uid());
+        // The top of a mounted volume is root's, whoever uses it.
+        let of_top = owner_of(&path).filter(|&owner| owner != 0);
+        let mut owners = of_top.into_iter().chain(owner_of(&path.join("backups")));
+        let Some(owner) = owners.find(|&owner| owner != own) else {
+            return Ok(());
+        };
+        bail!(
+            "{} belongs to another user, whose backups and prunes would fail on your files; \
+             nothing was done: run this command as that user, with `sudo -u '#{owner}'`, or start \
+             the timer's job with `sudo systemctl start starling-backup`. To take the directory \
+             over, use `chown -R`",
+            path.display()
+        )
     }
 
     pub(super) fn location(&self) -> Result<Location, UsageError> {

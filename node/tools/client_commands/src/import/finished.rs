@@ -89,7 +89,7 @@ impl FinishedImport {
         imports.push(self);
         imports.drain(..imports.len().saturating_sub(MAX_IMPORTS));
         let list = serde_json::to_vec(&FinishedList { v: 1, imports })?;
-        Ok(replace_file(path, &list, FileAccess::Everyone)?)
+        Ok(replace_file(path, &list, FileAccess::Owner)?)
     }
 }
 

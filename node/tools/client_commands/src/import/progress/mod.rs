@@ -310,7 +310,7 @@ impl Progress {
         self.split.retain(|&first, &mut last| {
             last > self.through || self.failed.range(first..=last).next().is_some()
         });
-        replace_file(path, &serde_json::to_vec(self)?, FileAccess::Everyone).context(
+        replace_file(path, &serde_json::to_vec(self)?, FileAccess::Owner).context(
             "the progress could not be saved; the records imported so far are kept. Use \
              --progress-file to save it elsewhere",
         )
