@@ -15,8 +15,6 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use rustix::fs::Mode;
-use rustix::process::umask;
 
 use client_commands::connect::GlobalOptions;
 use client_commands::data::{DataCommand, KeyArgs, watch};
@@ -137,7 +135,8 @@ enum Command {
     Shell,
     /// Show the state of the cluster.
     ///
-    /// Exit code 0: healthy, 2: degraded, 3: unavailable.
+    /// Exit code 0: healthy, 2: degraded, 3: unavailable. A cluster is also degraded while a
+    /// restore is unfinished, and after a possible loss until `node acknowledge-loss`.
     ///
     /// The table shows the view of the node in its first row. `PHI` is how overdue a node's
     /// heartbeat is: below 1 is normal, and at 8 the node is suspected. `ROWS` can be half a minute
@@ -273,7 +272,8 @@ enum Command {
     /// from the beginning.
     ///
     /// A finished import of counters, lists or values is noted in FILE.starling-done. The same
-    /// command then writes nothing, unless --restart is given. Other imports can be repeated.
+    /// command then writes nothing, unless --restart is given. An export is refused if the bucket
+    /// has one of its keys. Other imports can be repeated.
     ///
     /// Only an export can be imported into lists. A map stores other records as documents, whose
     /// counters take the file's numbers. A strong key with another value keeps it, and its record
@@ -281,13 +281,12 @@ enum Command {
     ///
     /// Registers, flags and values with `--siblings latest` take the imported contents. Other kinds
     /// add them to their contents. Documents merge by field, and a record that would change the
-    /// kind of a field is refused. That check needs the right `read`: without it, the document gets
-    /// a second field of the same name.
+    /// kind of a field is refused. That check needs the right `read`, or a shape.
     Import(import::ImportOptions),
     /// Export a bucket to a file that `import` can read.
     ///
     /// Each line is a JSON object: a write that recreates a key or part of it. Keep the lines in
-    /// order. An import adds them to what is in the bucket.
+    /// order. Import them into a bucket that lacks these keys.
     ///
     /// An export is not a snapshot: keys that are written meanwhile have their old or their new
     /// content. It does not contain the removals that a `remove-set` remembers, and an import
@@ -349,22 +348,6 @@ enum Command {
     Version,
 }
 
-impl Command {
-    /// Returns whether the command may write keys or values to files, which only their owner may
-    /// read. Other commands keep the caller's umask, for certificates, manuals and child processes.
-    fn writes_data_to_files(&self) -> bool {
-        matches!(
-            self,
-            Self::Server(_)
-                | Self::Import(_)
-                | Self::Export(_)
-                | Self::Backup(_)
-                | Self::Restore(_)
-                | Self::RedisMove(_)
-        )
-    }
-}
-
 impl Cli {
     /// Parses a command line.
     fn parse<T: Into<OsString> + Clone>(
@@ -383,6 +366,11 @@ pub fn definition() -> clap::Command {
 
 /// Runs the command that the process was started with.
 pub fn run() -> ExitCode {
+    if lock::watchdog::is_this_process() {
+        let output = Output::new(false, Color::Never);
+        lock::watchdog::run().unwrap_or_else(|error| report(&error, output));
+        return Exit::Failed.into();
+    }
     // Before the command line, whose error may be that a variable is missing.
     for warning in variables::warnings(Cli::command) {
         Output::new(false, Color::Never).note(warning);
@@ -418,10 +406,6 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
     }
     if matches!(command, Command::Watch(_)) {
         global.refuse_scope_of_watch()?;
-    }
-    if command.writes_data_to_files() {
-        // RocksDB and the repositories of backups create their files without a mode.
-        umask(Mode::RWXG | Mode::RWXO);
     }
     let exit = match command {
         Command::Lock(options) => {

@@ -47,8 +47,9 @@ impl Shell {
         Ok(keyboard.write_all(keys.as_bytes()).await?)
     }
 
-    /// Runs a script under the lease.
+    /// Runs a script under the lease. `$LOCK` is the process of `lock`, above the watchdog.
     async fn lock(&mut self, script: &str) -> anyhow::Result<()> {
+        let script = format!("LOCK=$(cut -d' ' -f4 /proc/$PPID/stat)\n{script}");
         fs::write(self.directory.join("job"), script)?;
         self.press("\"$STARLING\" lock jobs nightly --ttl 5s -- sh job\n")
             .await
@@ -79,7 +80,7 @@ async fn a_job_reads_the_terminal_and_ends_at_ctrl_c() -> anyhow::Result<()> {
     let (cluster, _client) = start().await?;
     let mut shell = Shell::open(&cluster)?;
     shell
-        .lock("echo $PPID >lock; read a; read b </dev/tty; echo $a $b >answers; exec sleep 600")
+        .lock("echo $LOCK >lock; read a; read b </dev/tty; echo $a $b >answers; exec sleep 600")
         .await?;
     let lock = shell.line_of("lock").await?;
     shell.press("open\nsesame\n").await?;
@@ -123,7 +124,7 @@ async fn a_worker_below_a_script_cleans_up_after_sigterm() -> anyhow::Result<()>
     let mut shell = Shell::open(&cluster)?;
     let worker = "trap 'sleep 1; touch clean; exit' TERM; kill $1; while :; do sleep 0.1; done";
     fs::write(cluster.directory().join("worker"), worker)?;
-    shell.lock("sh worker $PPID; echo done").await?;
+    shell.lock("sh worker $LOCK; echo done").await?;
     shell.press("echo $? >code\n").await?;
     ensure!(shell.line_of("code").await? == "143");
     ensure!(cluster.directory().join("clean").exists());
@@ -162,9 +163,9 @@ async fn processes_outside_of_the_group_end_with_the_lease_or_with_lock() -> any
     let mut shell = Shell::open(&cluster)?;
     for end in ["lost", "TERM", "KILL"] {
         let script = format!(
-            "echo $PPID >{end}.lock
-             (setsid sh -c 'echo $$ >{end}.orphan; exec sleep 600' &)
-             timeout 600 sh -c 'echo $$ >{end}.worker; exec sleep 600'"
+            "echo $LOCK >{end}.lock
+             (env -i setsid sh -c 'echo $$ >{end}.orphan; exec sleep 600' &)
+             timeout 600 env -i sh -c 'echo $$ >{end}.worker; exec sleep 600'"
         );
         shell.lock(&script).await?;
         let lock = shell.line_of(&format!("{end}.lock")).await?;
@@ -180,6 +181,14 @@ async fn processes_outside_of_the_group_end_with_the_lease_or_with_lock() -> any
             until(end, async || has_ended(&process).then_some(())).await?;
         }
     }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_may_signal_its_own_group() -> anyhow::Result<()> {
+    let (cluster, _client) = start().await?;
+    let line = r#"lock jobs nightly -- sh -c 'trap "" TERM; kill 0; exit 7'"#;
+    cluster.run_line(line).await?.expect(7, &[])?;
     cluster.finish()
 }
 

@@ -1,18 +1,17 @@
 //! The command of `starling lock`, and the processes that it starts.
 //!
-//! They form a process group of their own, so that all can be signalled and nothing else is. A
-//! **watchdog** leads the group. It kills the group when this process dies, and it is stopped with
-//! the group, which tells this process about Ctrl-Z and about a job that needs the terminal.
+//! They form a process group of their own, so that all can be signalled and nothing else is. The
+//! [`Watchdog`] leads the group, and is the command's parent. It is stopped with the group, which
+//! tells this process about Ctrl-Z and about a job that needs the terminal.
 //!
 //! Some processes leave the group, as `timeout` does. This process finds them among its
-//! descendants. After its death they have another parent, so the watchdog finds them by a variable
-//! in their environment.
+//! descendants, where they stay even if the watchdog is killed.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -20,23 +19,21 @@ use nix::sys::signal::Signal::{
     self, SIGCONT, SIGKILL, SIGSTOP, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU,
 };
 use nix::sys::signal::{SigSet, SigmaskHow, kill, killpg, raise};
-use nix::sys::wait::{WaitPidFlag, waitpid};
-use nix::unistd::{Pid, getpgrp, getpid, getsid, tcgetpgrp, tcsetpgrp};
+use nix::unistd::{Pid, getpgrp, getsid, tcgetpgrp, tcsetpgrp};
 use rustix::process::{WaitId, WaitIdOptions, waitid};
-use tokio::process::{Child, Command};
 
-use super::processes::{Process, adopt_orphans, descendants};
+use super::processes::{Process, adopt_orphans, descendants, halt};
+use super::watchdog::Watchdog;
 
 /// A command that runs.
 pub(super) struct Job {
-    command: Child,
     /// It is reaped last, so the id of the group cannot be given to another one before.
-    watchdog: Child,
+    watchdog: Watchdog,
     group: Pid,
     /// The terminal, while the job has it.
     terminal: Option<File>,
-    /// The descendants that are no part of the job: the watchdog, and those that the caller's shell
-    /// has started, as for `> >(gzip)`.
+    /// The descendants that are no part of the job: those that the caller's shell has started, as
+    /// for `> >(gzip)`.
     unrelated: BTreeSet<Pid>,
     /// Whether the processes in other sessions have ceased to be a part of the job.
     spares_daemons: bool,
@@ -44,28 +41,13 @@ pub(super) struct Job {
 
 impl Job {
     pub(super) fn start(command: &[OsString], fencing_token: u64) -> anyhow::Result<Self> {
-        let (program, arguments) = command.split_first().context("no command was given")?;
-        // Each job has a name of its own, so that a `lock` in the job does not replace the mark.
-        let mark = format!("_STARLING_JOB_{:016X}", fastrand::u64(..));
-        let watchdog = Command::new("/bin/sh")
-            .args(["-c", WATCHDOG, "sh", &mark])
-            .stdin(Stdio::piped())
-            .process_group(0)
-            .spawn()
-            .context("/bin/sh cannot be started; the command was not run")?;
-        let group = watchdog.id().and_then(|id| i32::try_from(id).ok());
-        let group = group.context("the watchdog has ended")?;
         let unrelated = descendants(&BTreeSet::new());
         adopt_orphans();
-        let command = Command::new(program)
-            .args(arguments)
-            .process_group(group)
-            .env("STARLING_FENCING_TOKEN", fencing_token.to_string())
-            .env(mark, "1")
-            .spawn()
-            .with_context(|| format!("{} cannot be started", program.display()))?;
+        let watchdog = Watchdog::start(command, fencing_token)
+            .context("the watchdog cannot be started; the command was not run")?;
+        let group = watchdog.process.id().and_then(|id| i32::try_from(id).ok());
+        let group = group.context("the watchdog has ended")?;
         Ok(Self {
-            command,
             watchdog,
             group: Pid::from_raw(group),
             terminal: None,
@@ -75,8 +57,8 @@ impl Job {
     }
 
     /// Waits for the end of the command itself.
-    pub(super) async fn wait(&mut self) -> io::Result<ExitStatus> {
-        self.command.wait().await
+    pub(super) async fn wait(&mut self) -> anyhow::Result<ExitStatus> {
+        self.watchdog.wait_for_command().await
     }
 
     /// Lets the processes run on that have started a session of their own, such as `ssh-agent`.
@@ -86,19 +68,6 @@ impl Job {
 
     pub(super) fn has_terminal(&self) -> bool {
         self.terminal.is_some()
-    }
-
-    /// Reaps the adopted processes that have ended.
-    pub(super) fn reap_orphans(&self) {
-        let command = self.command.id().and_then(|id| i32::try_from(id).ok());
-        for process in descendants(&self.unrelated) {
-            if process.is_zombie
-                && process.parent == getpid()
-                && Some(process.id.as_raw()) != command
-            {
-                waitpid(process.id, Some(WaitPidFlag::WNOHANG)).ok();
-            }
-        }
     }
 
     /// Waits until no process of the job runs.
@@ -158,9 +127,8 @@ impl Job {
     /// Kills all processes that are left.
     pub(super) async fn kill(mut self) -> io::Result<()> {
         self.halt(SIGKILL);
-        self.command.kill().await.unwrap_or_default();
         self.take_terminal_back();
-        self.watchdog.wait().await.map(drop)
+        self.watchdog.process.wait().await.map(drop)
     }
 
     /// Sends a signal to each process once.
@@ -174,25 +142,15 @@ impl Job {
 
     /// Stops or kills each process, also those that are started meanwhile.
     fn halt(&self, signal: Signal) {
-        let mut halted = BTreeSet::new();
-        for _ in 0..MOST_SEARCHES {
-            let mut running = self.running();
-            running.retain(|process| halted.insert(process.id));
-            for process in &running {
-                kill(process.id, signal).unwrap_or_default();
-            }
-            killpg(self.group, signal).unwrap_or_default();
-            if running.is_empty() {
-                break;
-            }
-        }
+        killpg(self.group, signal).unwrap_or_default();
+        halt(signal, || self.running());
     }
 
     fn running(&self) -> Vec<Process> {
         let may_stay =
             |process: &Process| self.spares_daemons && getsid(None) != Ok(process.session);
         let mut all = descendants(&self.unrelated);
-        all.retain(|process| !process.is_zombie && !may_stay(process));
+        all.retain(|process| process.id != self.group && !may_stay(process));
         all
     }
 
@@ -223,15 +181,3 @@ impl Job {
         }
     }
 }
-
-/// When its pipe closes, kills the processes that have the variable `$1`, and then its own group.
-const WATCHDOG: &str = r#"trap '' TERM INT HUP QUIT; read -r it
-for search in 1 2 3; do
-    for file in $(grep -lsF "$1=" /proc/[0-9]*/environ); do
-        file=${file#/proc/}
-        kill -s KILL "${file%/*}"
-    done
-done 2>/dev/null
-kill -s KILL 0"#;
-/// A process of another user, as under `sudo`, takes no signal and may start others for ever.
-const MOST_SEARCHES: usize = 16;

@@ -2,6 +2,7 @@
 
 mod job;
 mod processes;
+pub mod watchdog;
 
 use std::ffi::OsString;
 use std::io;
@@ -180,10 +181,7 @@ async fn supervise(
                 }
             }
             () = requests.next() => job.yield_terminal(),
-            _ = children.recv() => {
-                job.handle_stop();
-                job.reap_orphans();
-            }
+            _ = children.recv() => job.handle_stop(),
         }
     };
     if let Some(status) = status {

@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpid};
 
 /// A process at one moment.
 #[derive(Clone, Copy)]
 pub(super) struct Process {
     pub(super) id: Pid,
-    pub(super) parent: Pid,
+    parent: Pid,
     pub(super) group: Pid,
     pub(super) session: Pid,
     /// The process has ended, and its parent has not reaped it.
-    pub(super) is_zombie: bool,
+    is_zombie: bool,
 }
 
 /// Makes this process the parent of its descendants whose own parent ends, so that they remain its
@@ -23,7 +24,7 @@ pub(super) fn adopt_orphans() {
     nix::sys::prctl::set_child_subreaper(true).unwrap_or_default();
 }
 
-/// Returns the descendants of this process, except for the `excluded` ones and their descendants.
+/// Returns the running descendants of this process, except for the `excluded` ones and theirs.
 pub(super) fn descendants(excluded: &BTreeSet<Pid>) -> Vec<Process> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let all = entries.filter_map(|entry| read(entry.file_name().to_str()?.parse().ok()?));
@@ -35,7 +36,23 @@ pub(super) fn descendants(excluded: &BTreeSet<Pid>) -> Vec<Process> {
             found.push(child);
         }
     }
+    found.retain(|process| !process.is_zombie);
     found
+}
+
+/// Stops or kills each process that `find` returns, also those that are started meanwhile.
+pub(super) fn halt(signal: Signal, find: impl Fn() -> Vec<Process>) {
+    let mut halted = BTreeSet::new();
+    for _ in 0..MOST_SEARCHES {
+        let mut running = find();
+        running.retain(|process| halted.insert(process.id));
+        if running.is_empty() {
+            break;
+        }
+        for process in running {
+            kill(process.id, signal).unwrap_or_default();
+        }
+    }
 }
 
 fn read(id: i32) -> Option<Process> {
@@ -53,3 +70,6 @@ fn read(id: i32) -> Option<Process> {
         is_zombie,
     })
 }
+
+/// A process of another user, as under `sudo`, takes no signal and may start others for ever.
+const MOST_SEARCHES: usize = 16;
