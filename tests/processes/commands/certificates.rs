@@ -49,6 +49,18 @@ async fn one_command_creates_the_certificates_of_several_clients() -> anyhow::Re
     Ok(())
 }
 
+#[tokio::test]
+async fn a_renewal_and_cert_show_print_the_date_of_expiry() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    run("starling cert ca; starling cert node a", directory.path()).await?;
+    // No certificate lasts beyond 7,000 years of 365 days from 1970.
+    let script = "starling cert node a --renew --days 9000y
+        rm certs/a.key; starling cert show certs/a.pem";
+    let out = run(script, directory.path()).await?;
+    ensure!(out.matches("valid until 8965-").count() == 2, "{out}");
+    Ok(())
+}
+
 /// Runs `starling cert`.
 async fn create(cluster: &Cluster, directory: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     let directory = directory.display().to_string();

@@ -12,6 +12,7 @@ use client_commands::access::RevokeOptions;
 use client_commands::connect::GlobalOptions;
 use client_commands::exit::Exit;
 use client_commands::output::Output;
+use client_commands::text::date;
 use ring::NodeId;
 use starling::transport::{IdentityError, Pem, Principal, certified_key};
 use views::clock;
@@ -67,7 +68,7 @@ pub(crate) enum CertCommand {
         #[arg(long, default_value_t = 825, value_parser = parse_days)]
         days: u32,
     },
-    /// Show the cluster and the role that a certificate names, and the id of its key.
+    /// Show the cluster and the role that a certificate names, its expiry, and the id of its key.
     Show {
         /// The certificate, in PEM.
         file: PathBuf,
@@ -202,19 +203,26 @@ pub(crate) fn principal_of(file: &Path) -> anyhow::Result<Principal> {
     Ok(Principal::from_certificate(own)?)
 }
 
+/// Returns the date of expiry of the first certificate in a PEM file.
+fn expiry_of(file: &Path) -> anyhow::Result<String> {
+    Ok(date(authority::valid_until(&Pem::File(file.to_owned()))?))
+}
+
 fn show(file: &Path, output: Output) -> anyhow::Result<()> {
     let principal = principal_of(file)?;
+    let expiry = expiry_of(file)?;
     // The key of an authority cannot be revoked, so it needs no id.
     let key = certified_key(&Pem::File(file.to_owned()))
         .ok()
         .map(|key| key.id);
     if output.is_json() {
-        let mut value = principal_json(&principal);
+        let mut value = principal_json(&principal, &expiry);
         value["key"] = json!(key.map(|key| key.to_string()));
         return Ok(output.json(&value)?);
     }
     output.line(format_args!("cluster {}", principal.cluster))?;
     output.line(&principal.role)?;
+    output.line(format_args!("valid until {expiry}"))?;
     Ok(key.map_or(Ok(()), |key| output.line(format_args!("key sha256:{key}")))?)
 }
 
@@ -225,22 +233,27 @@ fn print_issued(
 ) -> anyhow::Result<()> {
     let certificate = files.certificate.display();
     let key = files.private_key.display();
+    let expiry = expiry_of(&files.certificate)?;
     if output.is_json() {
-        let mut value = principal_json(principal);
+        let mut value = principal_json(principal, &expiry);
         value["certificate"] = json!(certificate.to_string());
         value["private_key"] = json!(key.to_string());
         output.json(&value)?;
     } else {
-        output.line(format_args!("{}   {certificate}   {key}", principal.role))?;
+        let role = &principal.role;
+        output.line(format_args!(
+            "{role}   {certificate}   {key}   valid until {expiry}"
+        ))?;
     }
     Ok(())
 }
 
-fn principal_json(principal: &Principal) -> serde_json::Value {
+fn principal_json(principal: &Principal, expiry: &str) -> serde_json::Value {
     json!({
         "v": 1,
         "cluster": principal.cluster.to_string(),
         "role": principal.role.to_string(),
+        "valid_until": expiry,
     })
 }
 

@@ -31,7 +31,7 @@ use rcgen::{
 pub use error::AuthorityError;
 pub use files::{CA_CERTIFICATE, CA_KEY, CertificateFiles};
 use ring::{ClusterId, NodeId};
-use transport::{IdentityError, Pem, Principal, Role, SERVER_NAME};
+use transport::{Identity, IdentityError, Pem, Principal, Role, SERVER_NAME};
 
 /// Signs the certificates of one cluster.
 pub struct Authority {
@@ -215,6 +215,13 @@ impl fmt::Debug for Issued {
             .field("principal", &self.principal)
             .finish_non_exhaustive()
     }
+}
+
+/// Returns when the first certificate of a PEM text expires, as the time since the Unix epoch.
+pub fn valid_until(certificates: &Pem) -> Result<Duration, AuthorityError> {
+    // Reading an identity does not check its key, so any key will do.
+    let key = Pem::Text(new_key()?.serialize_pem().into_bytes());
+    Ok(Identity::read(certificates, &key)?.valid_until())
 }
 
 fn named(

@@ -3,7 +3,7 @@
 //! The command asks every node, because each has its own view. If only one node does not hear
 //! another, the fault is between these two.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytesize::ByteSize;
 use clap::Subcommand;
@@ -12,21 +12,22 @@ use serde_json::{Value, json};
 use super::connect::find_node;
 use super::exit::Exit;
 use super::output::{Output, Style, TableCell};
+use super::text::date;
 use crdt::Hlc;
 use ring::{MemberState, NodeId};
 use starling::Client;
-use starling::wire::{EdgeInfo, MemberInfo, MemberView, RecordInfo};
+use starling::wire::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Vitals};
 use views::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use views::report::{ClusterReport, phi, phi_text, state_name};
 use views::text::format_age;
 
-/// Show how the cluster sees a node, or drain a node.
+/// Show how the cluster sees a node, drain a node, or acknowledge a loss.
 #[derive(Debug, Clone, Subcommand)]
 pub enum NodeCommand {
     /// Show what a node reports about itself, and how the other nodes see it.
     ///
-    /// Also shows how regularly they receive its heartbeats, and where its memory goes. Exit code 0
-    /// if all nodes that answer consider it up, otherwise 2.
+    /// Also shows how regularly they receive its heartbeats, where its memory goes, and when its
+    /// certificates expire. Exit code 0 if all nodes that answer consider it up, otherwise 2.
     ///
     /// If the `MEAN` time between heartbeats is far above 500 ms, or its deviation, `SIGMA`, is
     /// above 200 ms, the node's CPU or network is overloaded.
@@ -46,6 +47,11 @@ pub enum NodeCommand {
         #[arg(long, conflicts_with = "undo")]
         accept_outage: bool,
     },
+    /// Stop all nodes from reporting that acknowledged writes may be lost.
+    ///
+    /// Run it once you have checked or restored the data, so that `status` says OK again. No key
+    /// changes. Strong keys that are refused after a loss still need `ring accept-loss`.
+    AcknowledgeLoss,
 }
 
 impl NodeCommand {
@@ -53,6 +59,7 @@ impl NodeCommand {
     pub async fn run(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
         let node = match self {
             Self::Info { node } => node,
+            Self::AcknowledgeLoss => return crate::acknowledge_loss::run(client, output).await,
             Self::Drain {
                 node, undo: true, ..
             } => {
@@ -77,10 +84,14 @@ impl NodeCommand {
         let has_answered = answers
             .iter()
             .any(|(_, answer)| answer.as_ref().is_ok_and(|info| info.asked == id.0));
-        let memory = match has_answered {
-            true => memory_of(client, id).await,
+        let status = match has_answered {
+            true => client.node_status().on_node(id).await.ok(),
             false => None,
         };
+        let vitals = status.and_then(|status| status.vitals);
+        let memory = vitals.as_ref().and_then(memory_of);
+        let certificates = vitals.iter().flat_map(|vitals| &vitals.certificates);
+        let certificates = certificates.map(|(name, at)| (name, date(Duration::from_secs(*at))));
         if output.is_json() {
             output.json(&json!({
                 "v": 1,
@@ -88,6 +99,9 @@ impl NodeCommand {
                 "memory": memory.map(|parts| {
                     Value::from_iter(parts.map(|(_, field, bytes)| (field, bytes)))
                 }),
+                "certificates": Value::from_iter(certificates.map(|(name, expiry)| {
+                    json!({ "name": name, "valid_until": expiry })
+                })),
                 "asked": answers.iter().map(answer_json).collect::<Vec<_>>(),
             }))?;
         } else {
@@ -95,6 +109,9 @@ impl NodeCommand {
             if let Some(parts) = memory {
                 let parts = parts.map(|(label, _, bytes)| format!("{label} {}", ByteSize(bytes)));
                 output.line(format_args!("memory   {}", parts.join("   ")))?;
+            }
+            for (name, expiry) in certificates {
+                output.line(format_args!("{name} is valid until {expiry}"))?;
             }
         }
         let mut views = answers
@@ -105,13 +122,11 @@ impl NodeCommand {
     }
 }
 
-/// Returns the label, the JSON field and the bytes of each part of a node's memory.
-async fn memory_of(
-    client: &Client,
-    node: NodeId,
-) -> Option<[(&'static str, &'static str, u64); 5]> {
-    let vitals = client.node_status().on_node(node).await.ok()?.vitals?;
-    let (process, memory) = vitals.process.zip(vitals.memory)?;
+/// The label, the JSON field and the bytes of a part of a node's memory.
+type MemoryPart = (&'static str, &'static str, u64);
+
+fn memory_of(vitals: &Vitals) -> Option<[MemoryPart; 5]> {
+    let (process, memory) = vitals.process.as_ref().zip(vitals.memory.as_ref())?;
     Some([
         ("resident", "resident_bytes", process.memory_bytes),
         ("cache", "cache_bytes", memory.cache_bytes),
@@ -196,10 +211,7 @@ fn print_record(record: &RecordInfo, id: NodeId, output: Output) -> anyhow::Resu
     ))?;
     let since = match Hlc::from_bits(record.boot).milliseconds() {
         0 => "no record of its own yet".to_owned(),
-        ms => {
-            let time = UNIX_EPOCH + Duration::from_millis(ms);
-            format!("since {}", humantime::format_rfc3339_seconds(time))
-        }
+        ms => format!("since {}", date(Duration::from_millis(ms))),
     };
     output.line(format_args!(
         "{since}   suspicions refuted since then {}   record version {}",
