@@ -73,3 +73,29 @@ async fn it_finds_planted_problems_and_bundles_no_data() -> anyhow::Result<()> {
     ensure!(!bundle.contains("secret-") && !bundle.contains("PRIVATE KEY"));
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_advice_for_stopped_nodes_is_to_start_them() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let info = cluster.run_line("node info n1").await?;
+    info.expect(0, &["is valid until 2"])?;
+    for at in 0..cluster.nodes().len() {
+        cluster.node(at).stop().await?;
+    }
+    let status = cluster.run_line("status").await?;
+    ensure!(
+        status.err.matches("systemctl start").count() == 1,
+        "{status:?}"
+    );
+    let doctor = Command::new(starling()?)
+        .args(["doctor", "-c"])
+        .arg(cluster.nodes()[0].config_file())
+        .output()
+        .await?;
+    let out = String::from_utf8(doctor.stdout)?;
+    ensure!(
+        out.contains("systemctl start starling") && !out.contains("ufw"),
+        "{out}"
+    );
+    cluster.finish()
+}

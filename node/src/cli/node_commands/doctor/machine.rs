@@ -31,7 +31,12 @@ pub(super) fn check(file: &ConfigPath, report: &mut Report) -> Option<Config> {
             return None;
         }
     };
-    problems.extend(match runtime::check(&config) {
+    let checked = runtime::check(&config);
+    if let Ok(checked) = &checked {
+        let stopped = Finding::new("the node of this machine is not running", START);
+        report.add("service", (!checked.is_running).then_some(stopped));
+    }
+    problems.extend(match checked {
         Ok(checked) => seeds_mismatch(&config).filter(|_| !checked.has_cluster),
         Err(error) => Some(error.to_string()),
     });
@@ -124,6 +129,7 @@ fn readable_data(directory: &Path) -> Option<Finding> {
     })
 }
 
+const START: &str = "start the service, such as by `sudo systemctl start starling`";
 const UDP_BUFFER: u64 = 4 << 20;
 
 #[cfg(test)]

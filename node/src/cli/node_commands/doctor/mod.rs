@@ -60,6 +60,8 @@ pub(crate) fn run(options: &DoctorOptions, global: &GlobalOptions) -> anyhow::Re
         None
     };
     let builder = match &config {
+        // Its silence would only add a guess about the network to a known cause.
+        Some(_) if global.seeds.is_empty() && report.has_problem("service") => None,
         Some(config) if global.seeds.is_empty() => Some(as_node(global, config).builder()?),
         None if global.seeds.is_empty() && options.file.exists() => None,
         _ => Some(global.builder()?),
@@ -116,6 +118,11 @@ impl Finding {
 impl Report {
     fn add(&mut self, check: &'static str, findings: impl IntoIterator<Item = Finding>) {
         self.checks.push((check, findings.into_iter().collect()));
+    }
+
+    fn has_problem(&self, check: &str) -> bool {
+        let mut checks = self.checks.iter();
+        checks.any(|(name, findings)| *name == check && !findings.is_empty())
     }
 
     fn to_json(&self) -> Value {
