@@ -37,6 +37,33 @@ async fn a_push_finds_the_end_behind_items_that_are_gone() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_listing_has_a_counter_that_has_come_back_to_zero() -> anyhow::Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    let client = cluster.client().await?;
+    client.create_bucket("likes").kind(Kind::Counter).await?;
+    let stock = client.create_bucket("stock").kind(Kind::BoundedCounter);
+    stock.await?;
+    for bucket in ["likes", "stock"] {
+        for change in ["incr", "decr"] {
+            let line = format!("{change} {bucket} shop 2 --sort sold-out");
+            cluster.run_line(&line).await?.expect(0, &[])?;
+        }
+        for listing in ["scan {} shop", "keys {}", "export {}"] {
+            let listed = cluster.run_line(&listing.replace("{}", bucket)).await?;
+            listed.expect(0, &["sold-out"])?;
+        }
+    }
+    // A deleted counter is 0 too, but does not exist.
+    let likes = client.bucket("likes");
+    likes.delete(("shop", "sold-out")).await?;
+    for listing in ["scan likes shop", "keys likes"] {
+        let listed = cluster.run_line(listing).await?;
+        ensure!(listed.code == 0 && listed.out.is_empty(), "{listed:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conditions_intersect_and_no_cursor_leads_outside_of_them() -> anyhow::Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let client = cluster.client().await?;

@@ -47,7 +47,7 @@ pub enum Response {
     /// The ids of the members that the node cannot reach or considers down.
     Unreachable(Vec<u64>),
     /// The node's own state.
-    NodeStatus(NodeStatus),
+    NodeStatus(Box<NodeStatus>),
     /// A page of a key's full contents.
     Contents(ContentsResponse),
     /// The ring, the staged plan, and the nodes' progress.
@@ -147,6 +147,18 @@ impl State {
             Self::Map(fields) => !fields.is_empty(),
             Self::Counter(value) => *value != 0,
             Self::Flag(_) | Self::Estimate(_) => true,
+        }
+    }
+
+    /// Returns whether a key exists, given the fingerprint of the read that returned this state. A
+    /// counter at 0, a flag that is off and an empty sketch look like keys that were never written.
+    #[must_use]
+    pub fn is_of_existing_key(&self, fingerprint: Option<u64>) -> bool {
+        match (self, fingerprint) {
+            (Self::Counter(_) | Self::Flag(_) | Self::Estimate(_), Some(fingerprint)) => {
+                fingerprint != super::NOTHING_SHOWN
+            }
+            _ => self.is_something(),
         }
     }
 

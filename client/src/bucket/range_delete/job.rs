@@ -231,11 +231,7 @@ impl<'a> Job<'a> {
         let request = self.request;
         let read = request.bucket.state(key, self.kind).scope(request.scope);
         let is_gone = match read.with_options(self.r, request.timeout).await {
-            // A missing flag or sketch has a state too.
-            Ok(found) => {
-                !found.value().is_something()
-                    || found.context().fingerprint() == Some(wire::NOTHING_SHOWN)
-            }
+            Ok(found) => !(found.value()).is_of_existing_key(found.context().fingerprint()),
             Err(error) if error.is_about_content() => false,
             Err(error) => return Err(error),
         };

@@ -283,7 +283,9 @@ impl<T> ScanSource<T> {
         let entry = match query.with_options(self.paging.r, self.paging.timeout).await {
             Ok(answer) => {
                 let state = &answer.response.state;
-                (state.is_something() && self.paging.filters.pass(state)).then(|| to_entry(answer))
+                let fingerprint = wire::fingerprint_in(&answer.response.context);
+                (state.is_of_existing_key(fingerprint) && self.paging.filters.pass(state))
+                    .then(|| to_entry(answer))
             }
             Err(error) if error.is_about_content() => Some(Err(error.of_key(&key))),
             Err(error) => return Err(error),

@@ -180,7 +180,7 @@ fn failure() -> Response {
 }
 
 fn node_status() -> Response {
-    Response::NodeStatus(NodeStatus {
+    Response::NodeStatus(Box::new(NodeStatus {
         formats: None,
         enforces_access: false,
         vitals: None,
@@ -199,7 +199,7 @@ fn node_status() -> Response {
             refuses_writes: true,
         }],
         overdue: vec![Overdue { node: 2, events: 3 }],
-    })
+    }))
 }
 
 fn ring_request() -> Request {

@@ -13,7 +13,7 @@ use super::contents::changes;
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
 use super::keys::{key_of, rest_of_partition, seal_position};
-use super::kinds::{StateQuery, state, visible_rows};
+use super::kinds::{StateQuery, key_exists, state, visible_rows};
 use super::location::{deadline, quorum};
 use super::read::checked_filters;
 use super::scan::{rows_by_key, scanned_key};
@@ -169,7 +169,7 @@ impl EntryPage {
             EntryForm::Outline => {
                 let visible = visible_rows(query.now_ms, rows.iter());
                 let state = state(query, rows)?;
-                (!visible.is_empty() && state.is_something())
+                key_exists(query.kind, &state, &visible)
                     .then(|| read(state, ByteBuf::new(), ttl_of(&visible, query.now_ms)))
             }
         })

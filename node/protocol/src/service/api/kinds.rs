@@ -234,7 +234,7 @@ fn fields(query: StateQuery, mut rest: &[VisibleRow<'_>]) -> Result<Vec<Field>, 
             ..query
         };
         let state = (kind_entry(kind).show)(of_field, rows)?;
-        if exists(&state, rows)? {
+        if field_exists(&state, rows)? {
             let name = ByteBuf::from(map::name_of_step(step));
             fields.push(Field {
                 name,
@@ -258,10 +258,21 @@ pub(super) fn shows_default(kind: Kind, rows: &[VisibleRow<'_>]) -> bool {
 
 /// Returns whether a field exists. A counter that was removed leaves rows behind which say that all
 /// of it was reset.
-pub(super) fn exists(state: &State, rows: &[VisibleRow<'_>]) -> Result<bool, Failure> {
+fn field_exists(state: &State, rows: &[VisibleRow<'_>]) -> Result<bool, Failure> {
     match state {
         State::Counter(_) => is_reset(rows).map(|is_reset| !is_reset),
         _ => Ok(state.is_something()),
+    }
+}
+
+/// Returns whether a key with this state exists. A counter that has come back to 0 does.
+pub(super) fn key_exists(kind: Kind, state: &State, rows: &[VisibleRow<'_>]) -> bool {
+    let is_of_counter = |(key, row): &VisibleRow<'_>| {
+        kind_entry(kind).leaf == Some(key.leaf()) && fingerprint::shows_something(key, row)
+    };
+    match state {
+        State::Counter(0) => rows.iter().any(is_of_counter),
+        _ => !rows.is_empty() && state.is_something(),
     }
 }
 

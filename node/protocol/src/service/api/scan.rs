@@ -9,7 +9,7 @@ use super::client_api::{ClientApi, ClusterView};
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
 use super::keys::key_of;
-use super::kinds::{StateQuery, fingerprint_of, is_one_row, state, visible_rows};
+use super::kinds::{StateQuery, fingerprint_of, is_one_row, key_exists, state, visible_rows};
 use super::location::deadline;
 use super::read::{checked_filters, passes};
 use super::selection::keys_of_scan;
@@ -159,7 +159,7 @@ pub(super) fn scanned_key(
     let now_ms = query.now_ms;
     let visible = visible_rows(now_ms, rows.iter());
     let state = state(query, rows)?;
-    if visible.is_empty() || !state.is_something() || !passes(filters, &state) {
+    if !key_exists(query.kind, &state, &visible) || !passes(filters, &state) {
         return Ok(None);
     }
     let key = key_of(prefix);
@@ -183,9 +183,9 @@ fn bare_key(
     prefix: &KeyPrefix,
     rows: &BTreeMap<RowKey, Row>,
 ) -> Result<Option<ScannedKey>, Failure> {
-    let is_visible = !visible_rows(page.query.now_ms, rows.iter()).is_empty();
-    let is_wanted = |state: State| state.is_something() && passes(&page.filters, &state);
-    let exists = is_visible && is_wanted(state(page.query, rows)?);
+    let visible = visible_rows(page.query.now_ms, rows.iter());
+    let state = state(page.query, rows)?;
+    let exists = key_exists(page.query.kind, &state, &visible) && passes(&page.filters, &state);
     Ok(exists.then(|| ScannedKey {
         sort: key_of(prefix).sort,
         state: State::Register(None),

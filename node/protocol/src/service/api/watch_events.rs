@@ -8,7 +8,7 @@ use super::accepted::Watched;
 use super::client_api::ClusterView;
 use super::failure::{self, Work};
 use super::kinds::{
-    StateQuery, exists, fingerprint_of, kind_entry, kind_of, shows_default, state, visible_rows,
+    StateQuery, fingerprint_of, key_exists, kind_entry, kind_of, shows_default, state, visible_rows,
 };
 use crate::base::fingerprint::shows_something;
 use crate::base::keys::{KeyPrefix, RowKey};
@@ -133,7 +133,7 @@ fn present(query: StateQuery, rows: &Rows) -> Result<Option<State>, Failure> {
         return Ok(None);
     }
     let state = state(query, rows)?;
-    Ok((query.kind == Kind::BoundedCounter || exists(&state, &visible)?).then_some(state))
+    Ok(key_exists(query.kind, &state, &visible).then_some(state))
 }
 
 /// Returns when the last version expires. `None` if one does not.
