@@ -71,6 +71,8 @@ pub enum RestoreResponse {
 impl RestoreRequest {
     /// The partition key whose owners keep the notes of a bucket.
     pub const NOTES_KEY: &[u8] = b"restore";
+    /// The first byte of the note that a restore keeps until it has finished.
+    pub const UNFINISHED: u8 = b'u';
 
     /// Returns the partition key by which the request is routed.
     #[must_use]

@@ -17,6 +17,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use crate::clock::WEEK_MS;
 use crate::error::Error;
 use crate::repository::{BackupId, Folder, Inventory, Repository, Summary, run_of};
+use crate::restore::CONTINUABLE_MS;
 use crate::verify::verify;
 use ring::mutant;
 
@@ -42,7 +43,8 @@ pub struct Pruned {
     pub kept: BTreeSet<BackupId>,
     /// The complete backups kept only because incomplete ones do not count.
     pub complete: Vec<BackupId>,
-    /// The backups kept only because a kept backup was taken while they were being restored.
+    /// The backups kept only because a restore has pinned them, or because a kept backup was taken
+    /// while they were being restored.
     pub restored: Vec<BackupId>,
     /// The backups kept only because their successor has less than half their size.
     pub larger: Vec<BackupId>,
@@ -85,7 +87,8 @@ pub async fn prune(
     let larger = larger
         .filter(|id| deleted.contains(id) && kept.insert(*id))
         .collect();
-    let mut restored = Vec::new();
+    let pinned = repository.pins(CONTINUABLE_MS).await?.backups.into_iter();
+    let mut restored = Vec::from_iter(pinned.filter(|id| deleted.contains(id) && kept.insert(*id)));
     // A restored backup is older than the backup that names it, and may itself name others.
     for backup in history.iter().rev().filter(|backup| !backup.is_complete) {
         if kept.contains(&backup.id) {
@@ -108,9 +111,16 @@ pub async fn prune(
         }
     }
     let ended = ended_runs(repository, newest).await?;
+    // The verification can take long enough for a restore to begin.
+    let pins = repository.pins(CONTINUABLE_MS).await?;
+    if let Some(id) = deleted.iter().find(|id| pins.backups.contains(id)) {
+        return Err(Error::Refused(format!(
+            "a restore of backup {id} has begun meanwhile; nothing was deleted: repeat the prune"
+        )));
+    }
     let manifests = deleted.iter().map(|&id| Folder::Backups.name_of(id));
     let manifests = manifests.chain(ended.iter().map(|&id| Folder::Running.name_of(id)));
-    for name in manifests.filter(|_| !is_dry_run) {
+    for name in manifests.chain(pins.expired).filter(|_| !is_dry_run) {
         repository.delete(&name).await?;
     }
     let is_known = |folder, id| match folder {

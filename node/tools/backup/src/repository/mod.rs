@@ -3,6 +3,7 @@
 //! ```text
 //!   backups/ID        the manifest of a backup, which exists once this does
 //!   running/ID        the manifest of a run so far; prune keeps what it names
+//!   running/restore-HASH-ID   a pin: a restore needs this backup, so prune keeps it
 //!   data/ID/RANDOM    a chunk that this run wrote; it never changes
 //! ```
 //!
@@ -21,6 +22,7 @@ mod directory;
 mod history;
 mod location;
 mod manifest;
+mod pins;
 mod s3;
 mod seal;
 mod storage;

@@ -16,6 +16,7 @@ mod marks;
 mod notes;
 mod options;
 mod parts;
+mod pins;
 mod plan;
 mod revocations;
 mod saved;
@@ -44,6 +45,7 @@ use targets::{Target, TargetIndex};
 
 pub use in_flight::{Lacking, WritesInFlight};
 pub use key::{KeyProgress, KeyRestore, KeyRules, Overwrites, RestoreStep, RestoreWrite};
+pub(crate) use notes::TTL_MS as CONTINUABLE_MS;
 pub use options::{Event, Mode, Outcome, Reason, RestoreOptions, Selection};
 pub use parts::{Part, PartsReport};
 pub(crate) use unfinished::RestoreState;
@@ -104,6 +106,10 @@ pub async fn restore(
             restore.revoke(&revocations).await;
             restore.conclude_parts().await
         };
+    }
+    if !options.is_dry_run {
+        // Before the check, so that no prune comes between the two.
+        restore.pin_backups().await;
     }
     restore.check_objects().await?;
     for target in &restore.targets {
@@ -210,6 +216,7 @@ impl Restore<'_> {
             let notes = self.notes.read(&target.name).await?;
             self.conclude(target, &notes).await?;
         }
+        self.unpin_backups().await;
         self.release(|_| false).await
     }
 

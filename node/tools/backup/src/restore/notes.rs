@@ -10,7 +10,7 @@ use serde_bytes::ByteBuf;
 use super::Event;
 use super::marks::Mark;
 use crate::error::{Error, persist};
-use starling::wire::{NotesChange, RestoreAction, RestoreResponse};
+use starling::wire::{NotesChange, RestoreAction, RestoreRequest, RestoreResponse};
 use starling::{AdminRequest, Client, Scope};
 
 /// A note, encoded as a tag letter, a 16-byte id and a 4-byte count. Some have more bytes.
@@ -87,7 +87,7 @@ impl Note {
             Self::PartIncomplete(restore, part) => (b'i', restore, part),
             Self::Reached(restore, partitions, _) => (b'r', restore, partitions),
             Self::LeftOut(restore) => (b'o', restore, 0),
-            Self::Unfinished(mark) => (b'u', mark.source, mark.parts),
+            Self::Unfinished(mark) => (RestoreRequest::UNFINISHED, mark.source, mark.parts),
             Self::WasEmpty(source) => (b'w', source, 0),
             Self::Ended(mark) => (b'e', mark.source, mark.parts),
             Self::Begun(key) => (b'k', key, 0),
@@ -120,7 +120,7 @@ impl Note {
                 u64::from_be_bytes(*rest.first_chunk()?),
             )),
             b'o' => Some(Self::LeftOut(id)),
-            b'u' => Mark::decode(id, count, rest).map(Self::Unfinished),
+            RestoreRequest::UNFINISHED => Mark::decode(id, count, rest).map(Self::Unfinished),
             b'w' => Some(Self::WasEmpty(id)),
             b'e' => Mark::decode(id, count, rest).map(Self::Ended),
             b'k' => Some(Self::Begun(id)),
@@ -199,6 +199,6 @@ pub(super) fn decode_all(response: &RestoreResponse) -> BTreeSet<Note> {
 }
 
 /// For how long an interrupted restore can be continued.
-pub(super) const TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
+pub(crate) const TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
 const WITHOUT_REGION: &str = "a region cannot be reached, so a restore that runs there would not \
                               be noticed";

@@ -176,6 +176,9 @@ impl Restore<'_> {
                 self.conclude(target, &notes).await?;
             }
         }
+        if report.unfinished.is_empty() {
+            self.unpin_backups().await;
+        }
         (self.observer)(Event::Parts(&report));
         Ok(())
     }
