@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::{
-    BucketSetting, Content, Edit, Index, IndexDefinition, Key, KeyExpiry, Kind, RevokedKey,
-    WatchStart, WriteRequest,
+    AccessList, BucketSetting, Content, Edit, Index, IndexDefinition, Key, KeyExpiry, Kind,
+    RevokedKey, WatchStart, WriteRequest,
 };
 
 /// A request of a backup.
@@ -18,6 +18,8 @@ pub enum BackupRequest {
     BucketsWithDefinitions,
     /// Returns the revoked keys.
     RevokedKeys,
+    /// Returns the access rules. Releases up to 0.7.0 refuse this request.
+    AccessRules,
 }
 
 /// Reads the changes in one ring partition, across all buckets with `n` replicas.
@@ -51,6 +53,8 @@ pub enum BackupResponse {
     Gap,
     /// The keys that this node knows to be revoked.
     RevokedKeys(Vec<RevokedKey>),
+    /// The access rules that this node knows.
+    AccessRules(AccessList),
 }
 
 /// Everything that is needed to create a bucket again.

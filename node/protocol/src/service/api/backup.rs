@@ -50,6 +50,9 @@ impl ClientApi {
                 let revoked = cluster.access.list().revoked;
                 Ok(reply(BackupResponse::RevokedKeys(revoked)))
             }
+            BackupRequest::AccessRules => {
+                Ok(reply(BackupResponse::AccessRules(cluster.access.list())))
+            }
             BackupRequest::BucketsWithDefinitions => {
                 let buckets = cluster.buckets.iter().map(describe).collect();
                 Ok(reply(BackupResponse::Buckets(buckets)))

@@ -191,6 +191,7 @@ impl<'a> Run<'a> {
             ));
         }
         manifest.revoked_keys = self.nodes.revoked_keys().await?;
+        manifest.access = self.nodes.access_rules().await;
         let restores = Restores::read(self.nodes.client, &manifest.buckets).await;
         manifest.restoring = restores.since(&self.restores, &manifest.buckets, self.report);
         let added = manifest

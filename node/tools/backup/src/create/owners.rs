@@ -16,7 +16,8 @@ use crate::clock;
 use crate::error::Error;
 use ring::{NodeId, Region};
 use starling::wire::{
-    BackupBucket, BackupPage, BackupRead, BackupRequest, BackupResponse, RevokedKey, WatchStart,
+    AccessList, BackupBucket, BackupPage, BackupRead, BackupRequest, BackupResponse, RevokedKey,
+    WatchStart,
 };
 use starling::{Client, ClusterMap, NodeInfo};
 
@@ -67,6 +68,21 @@ impl<'a> Nodes<'a> {
             }
         }
         Ok(all.into_values().collect())
+    }
+
+    /// Returns the grants and quotas from the first node that lists them. During an upgrade, the
+    /// nodes of 0.7.0 refuse, which must not fail the backup.
+    pub(super) async fn access_rules(&self) -> Option<AccessList> {
+        let map = self.client.topology();
+        let ask = |node: &NodeInfo| self.ask(0, node.node, BackupRequest::AccessRules, TIMEOUT);
+        let mut pending = map.nodes().map(ask).collect::<FuturesUnordered<_>>();
+        while let Some((_, result)) = pending.next().await {
+            if let Ok(Some(BackupResponse::AccessRules(rules))) = result {
+                let revoked = Vec::new();
+                return Some(AccessList { revoked, ..rules });
+            }
+        }
+        None
     }
 
     /// Asks the nodes of all regions that are not omitted, and returns the answers that arrive in

@@ -10,7 +10,7 @@ use serde_bytes::ByteBuf;
 
 use crate::error::Error;
 use ring::{ClusterId, FormingId};
-use starling::wire::{BackupBucket, RevokedKey};
+use starling::wire::{AccessList, BackupBucket, RevokedKey};
 
 /// The name of a backup: when it began by the cluster's time, such as `20261227T064550.123Z`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -64,6 +64,10 @@ pub struct Manifest {
     /// The private keys that the cluster had revoked. Backups before 0.7.0 list none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked_keys: Vec<RevokedKey>,
+    /// The grants and quotas, without the revoked keys. `None` if no node newer than 0.7.0 has
+    /// answered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<AccessList>,
 }
 
 /// The saved data of one ring partition, for all buckets with `n` replicas.
@@ -133,6 +137,7 @@ impl Manifest {
             larger: Vec::new(),
             restoring: BTreeMap::new(),
             revoked_keys: Vec::new(),
+            access: None,
         }
     }
 

@@ -1,6 +1,7 @@
 //! `backup` and `restore`.
 
 pub mod create;
+mod grants;
 mod repository;
 pub mod restore;
 mod time;
@@ -79,7 +80,8 @@ pub enum RepositoryCommand {
     /// stays.
     ///
     /// Incomplete backups displace no complete one, and a backup stays while a kept backup names it
-    /// as being restored. The command first reads the newest backup and the newest complete one,
+    /// as being restored. A restore that has not finished keeps its backup for 30 days, unless its
+    /// credentials were read-only. The command first reads the newest backup and the newest complete one,
     /// and deletes nothing if either is damaged.
     ///
     /// The command can run during a backup. In S3 it needs permission to delete objects. `backup
@@ -284,7 +286,8 @@ async fn prune(
     }
     for id in &pruned.restored {
         output.note(format_args!(
-            "note: {id} stays, because its restore was unfinished during a later backup"
+            "note: {id} stays, because its restore has not finished, or had not during a later \
+             backup"
         ));
     }
     for id in &pruned.larger {
@@ -339,6 +342,7 @@ fn manifest_json(manifest: &Manifest) -> Value {
         "restored_backups": names(manifest.restored_backups()),
         "forming": manifest.forming.map(|forming| forming.to_string()),
         "revoked_keys": manifest.revoked_keys.len(),
+        "access_commands": manifest.access.as_ref().map(|saved| grants::commands(saved, None)),
         "larger_backups": names(manifest.larger_backups()),
     })
 }

@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::repository::{RepositoryOptions, named};
-use super::{lacks, time};
+use super::{grants, lacks, time};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::progress_bar;
@@ -229,6 +229,9 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
             summary(&counts)
         ),
         result => result.with_context(|| stopped(backup.id, &counts))?,
+    }
+    if options.bucket.is_none() && !options.dry_run {
+        grants::print_missing(client, &backup, output).await?;
     }
     let exit = match options.part.zip(parts.take()) {
         Some((part, report)) => finish_part(part, &report, backup.id, &counts, output)?,
