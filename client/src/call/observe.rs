@@ -188,6 +188,7 @@ fn name(request: &Request) -> &'static str {
         Request::NodeStatus => "node_status",
         Request::Ring(_) => "ring",
         Request::Drain(_) | Request::DrainAcceptingOutage => "drain",
+        Request::AcknowledgeLoss => "acknowledge_loss",
         Request::MemberInfo { .. } => "member_info",
         Request::Vnodes { .. } => "vnodes",
         Request::Access(_) => "access",

@@ -51,6 +51,13 @@ impl Client {
         self.ask_for_node_status(Request::DrainAcceptingOutage)
     }
 
+    /// Makes a node stop reporting that acknowledged writes may be lost. No key changes.
+    /// [`AdminRequest::on_node`] chooses the node.
+    #[doc(hidden)]
+    pub fn acknowledge_loss(&self) -> AdminRequest<NodeStatus> {
+        self.ask_for_node_status(Request::AcknowledgeLoss)
+    }
+
     /// Asks a node who has used it in the last ten seconds, and which keys. It needs the right
     /// `monitor`, and shows only the keys of buckets that this client may read.
     #[doc(hidden)]
@@ -68,7 +75,7 @@ impl Client {
 
     fn ask_for_node_status(&self, request: Request) -> AdminRequest<NodeStatus> {
         AdminRequest::new(self, request, Route::Any, |response| match response {
-            Response::NodeStatus(status) => Some(status),
+            Response::NodeStatus(status) => Some(*status),
             _ => None,
         })
     }

@@ -81,6 +81,9 @@ pub struct Vitals {
     /// Whether the node trusts another authority besides the newest.
     #[serde(default)]
     pub trusts_old_authority: bool,
+    /// The buckets with an unfinished restore, among those whose notes the node owns.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restoring_buckets: Vec<String>,
 }
 
 /// The large users of a node's memory, in bytes.

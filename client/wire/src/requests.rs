@@ -200,6 +200,9 @@ pub enum Request {
     },
     /// Reads several keys.
     ReadMany(Box<ReadManyRequest>),
+    /// Makes the node stop reporting that acknowledged writes may be lost. Answered by
+    /// [`Response::NodeStatus`](super::Response::NodeStatus), which may still have that report.
+    AcknowledgeLoss,
 }
 
 impl Request {

@@ -31,5 +31,5 @@ pub use base::{
 };
 pub use common::{health, quorum, shell, time};
 pub use node::{batch, lifecycle, repair, shards, strong, vnode_manager, watches};
-pub use service::{access, api, cluster, control, sizes, traffic};
+pub use service::{access, api, cluster, control, restores, sizes, traffic};
 pub use vnode::{journal, retries};

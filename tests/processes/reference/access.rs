@@ -214,6 +214,7 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
         Request::Ring(RingRequest::AcceptLoss),
         Request::DrainAcceptingOutage,
         Request::Drain(false),
+        Request::AcknowledgeLoss,
     ]);
     all.extend(access_requests(spare)?.map(Request::Access));
     all.push(Request::FinishUpgrade);

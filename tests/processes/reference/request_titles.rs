@@ -66,6 +66,7 @@ pub(super) fn name(request: &Request) -> &'static str {
         Request::Ring(RingRequest::ApplyAccepting(_)) => "`ring apply --accept-...`",
         Request::Ring(RingRequest::Transfers { .. }) => "`ring pause`, `resume`, `limit`",
         Request::DrainAcceptingOutage => "`node drain --accept-outage`",
+        Request::AcknowledgeLoss => "`node acknowledge-loss`",
         Request::Drain(_) => "`node drain`",
         Request::Access(AccessRequest::List) => "`access list`",
         Request::Access(AccessRequest::Audit) => "`access audit`",

@@ -50,6 +50,7 @@ pub(super) fn is_administrative(request: &Request) -> bool {
             | Request::Ring(_)
             | Request::Drain(_)
             | Request::DrainAcceptingOutage
+            | Request::AcknowledgeLoss
             | Request::Access(_)
             | Request::FinishUpgrade
     )

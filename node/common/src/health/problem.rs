@@ -272,8 +272,8 @@ impl Problem {
                 );
             }
             Self::PossibleLoss(_) => {
-                "check recent writes, and see `starling restore --help` for missing keys; \
-                 a restart of the node clears this note"
+                "check recent writes, and see `starling restore --help` for missing keys; then run \
+                 `starling node acknowledge-loss`"
             }
             Self::Lagging => "check its disk, its CPU and its network; it recovers by itself",
             Self::SweepWaits(_) => "wait if that node is being refilled; otherwise fix or stop it",

@@ -15,9 +15,10 @@ use super::{
 use crate::base::storage::Source;
 use crate::mutants::mutant;
 use crate::node::shards::Shard;
-use crate::service::api::NodeTask;
+use crate::service::api::{ClientApi, NodeTask};
 use crate::service::cluster::ClusterRequest;
 use crate::service::control::{self, Control, LayoutJob, MadeLayout, Update};
+use crate::service::restores::{RestoreCensus, RestoreFindings, RestoreJob};
 use crate::service::sizes::{BucketSizes, SizeGauge, SizeSurvey};
 use common::health::StartUp;
 use common::time::{Moment, Time};
@@ -41,6 +42,7 @@ pub(super) struct ControlPlane<C, P> {
     start_up: Option<(StartUp, Time)>,
     /// `None` while a job has it.
     size_gauge: Option<SizeGauge>,
+    restores: RestoreCensus,
 }
 
 /// Work that takes too long for the thread of a server.
@@ -50,6 +52,8 @@ pub enum Job {
     Layout(LayoutJob),
     /// Estimates the sizes of buckets.
     Sizes(SizeJob),
+    /// Looks for unfinished restores.
+    Restores(RestoreJob),
 }
 
 /// The next step of the gauge of sizes, which may wait for the disk.
@@ -66,6 +70,8 @@ pub enum FinishedJob {
     Layout(Box<MadeLayout>),
     /// The gauge, and its estimates unless the store could not be read.
     Sizes(SizeGauge, Option<BucketSizes>),
+    /// Which buckets have an unfinished restore.
+    Restores(RestoreFindings),
 }
 
 impl SizeJob {
@@ -88,6 +94,7 @@ impl<C: Client, P> ControlPlane<C, P> {
             health: Health::at_start(),
             start_up: Some((StartUp::new(now), now)),
             size_gauge: Some(SizeGauge::default()),
+            restores: RestoreCensus::default(),
         }
     }
 
@@ -144,6 +151,13 @@ impl<C: Client, P> ControlPlane<C, P> {
         Some(Job::Sizes(SizeJob { gauge, survey }))
     }
 
+    /// Returns the next step of the search for unfinished restores, if the last step has ended.
+    pub(super) fn next_restore_job(&mut self, now: Moment, api: &ClientApi) -> Option<Job> {
+        let buckets = &self.control.state()?.buckets;
+        let job = (self.restores).next_job(buckets, |bucket| api.own_notes(bucket), now.wall_ms);
+        job.map(Job::Restores)
+    }
+
     fn drive<T>(&mut self, input: impl FnOnce(&mut Control) -> T) -> T {
         self.may_have_effects = true;
         input(&mut self.control)
@@ -159,6 +173,17 @@ impl<C: Client, P> Server<C, P> {
     /// Returns the control machine, if this is the first shard.
     pub fn control(&self) -> Option<&Control> {
         Some(&self.control_plane.as_ref()?.control)
+    }
+
+    /// Returns the buckets with an unfinished restore, among those whose notes this node owns.
+    pub fn restoring_buckets(&self) -> Vec<String> {
+        let Some(plane) = &self.control_plane else {
+            return Vec::new();
+        };
+        let state = plane.control.state();
+        let buckets = state.into_iter().flat_map(|state| state.buckets.iter());
+        let restoring = buckets.filter(|bucket| plane.restores.is_unfinished(bucket));
+        restoring.map(|bucket| bucket.name.clone()).collect()
     }
 
     /// Hands the control machine an input that needs no answer, such as gossip or the end of a
@@ -181,6 +206,7 @@ impl<C: Client, P> Server<C, P> {
         };
         match job {
             FinishedJob::Layout(made) => plane.drive(|control| control.handle_layout(now, *made)),
+            FinishedJob::Restores(findings) => plane.restores.handle_findings(findings),
             FinishedJob::Sizes(gauge, sizes) => {
                 plane.size_gauge = Some(gauge);
                 mutant!(SizesUnpublished => return);
@@ -320,7 +346,7 @@ impl<C: Client, P> Server<C, P> {
                 .map(|member| (member.id, member.name.clone()));
             self.change_health(|health| health.names = names.collect());
             // This notice comes once a second.
-            self.measure(Purpose::Sizes);
+            self.measure(Purpose::Jobs);
         }
         self.emit(Effect::Notice(Notice::Control(notice)));
     }

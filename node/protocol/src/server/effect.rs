@@ -14,10 +14,6 @@ use wire::Response;
 
 /// An action for the driver of a [`Server`](super::Server).
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a box would cost every response an allocation"
-)]
 pub enum Effect<C, P> {
     /// Send a request to peers, and call `handle_reply` once for each of them.
     Call { calls: Calls, request: NodeRequest },

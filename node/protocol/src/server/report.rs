@@ -52,7 +52,8 @@ pub(super) enum Purpose<P> {
     /// The response to the task with this ticket.
     Describe(u64, Subject),
     StartUp,
-    Sizes,
+    /// The jobs that read the store once a second.
+    Jobs,
 }
 
 /// A node at one moment.
@@ -99,9 +100,11 @@ impl<C: Client, P> Server<C, P> {
                     self.emit(Effect::Notice(Notice::Health(health)));
                 }
             }
-            Purpose::Sizes => {
-                let job = plane.next_size_job(now, &measured.statistics);
-                self.effects.extend(job.map(Effect::Run));
+            Purpose::Jobs => {
+                let sizes = plane.next_size_job(now, &measured.statistics);
+                let restores = plane.next_restore_job(now, &self.api);
+                let jobs = sizes.into_iter().chain(restores);
+                self.effects.extend(jobs.map(Effect::Run));
             }
         }
     }
@@ -149,7 +152,7 @@ impl<C: Client, P> Server<C, P> {
     }
 }
 
-impl<C, P> Description<'_, C, P> {
+impl<C: Client, P> Description<'_, C, P> {
     fn report(&self) -> NodeReport {
         let statistics = &self.measured.statistics;
         let hints = statistics.hints.iter().map(|(owner, kept)| HintStatus {
@@ -191,7 +194,7 @@ impl<C, P> Description<'_, C, P> {
         let lags = self.measured.statistics.lags.iter();
         let overdue = lags.filter(|(_, lag)| lag.overdue_there > 0);
         let state = self.control.state();
-        Response::NodeStatus(NodeStatus {
+        Response::NodeStatus(Box::new(NodeStatus {
             formats: state.map(|state| Formats {
                 in_use: state.gate.format,
                 supported: Gate::SUPPORTED,
@@ -207,7 +210,7 @@ impl<C, P> Description<'_, C, P> {
                     events: lag.overdue_there,
                 })
                 .collect(),
-        })
+        }))
     }
 
     fn vitals(&self) -> Vitals {
@@ -223,6 +226,7 @@ impl<C, P> Description<'_, C, P> {
             region_lags_ms: statistics.region_lags.iter().map(in_ms).collect(),
             foreign_nodes: self.control.foreign_nodes(self.now.time).cloned().collect(),
             limited_buckets: api.limited_buckets(),
+            restoring_buckets: self.server.restoring_buckets(),
             index_builds: api.index_builds(&statistics.index_progress, |n| {
                 statistics
                     .each

@@ -6,6 +6,7 @@
 //! | [`traffic`] | the busiest buckets, clients and keys, from a sample of the requests |
 //! | [`cluster`] | what all nodes agree on, its exchange, and the rules for changing it |
 //! | [`sizes`] | estimates of the sizes of buckets that have a limit |
+//! | [`restores`] | which buckets have an unfinished restore |
 //! | [`api`] | requests of clients become operations, and results become responses |
 //! | [`control`] | gossip, changes of the ring, of buckets and of rules, the gate, draining |
 
@@ -17,5 +18,6 @@ pub mod access;
 pub mod api;
 pub mod cluster;
 pub mod control;
+pub mod restores;
 pub mod sizes;
 pub mod traffic;

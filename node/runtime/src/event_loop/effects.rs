@@ -79,6 +79,7 @@ impl EventLoop {
             let finished = match job {
                 Job::Layout(job) => FinishedJob::Layout(Box::new(job.run())),
                 Job::Sizes(job) => job.run(&*store.borrow()),
+                Job::Restores(job) => FinishedJob::Restores(job.run(&*store.borrow())),
             };
             // If the event loop has ended, nothing waits for the result.
             inbox.send(LoopEvent::JobFinished(finished)).ok();
@@ -140,6 +141,7 @@ impl EventLoop {
                 metrics.show_region_members(&members);
                 metrics.gossip_local_health.set(local_health.into());
                 metrics.show_limited_buckets(&self.handler.server.api().limited_buckets());
+                metrics.show_unfinished_restores(self.handler.server.restoring_buckets());
                 if let Some(control) = self.control() {
                     metrics.show_partitions(control.coverage(self.clock.time()));
                 }

@@ -32,6 +32,10 @@ const TRACES: &[&str] = &[
     "3; write a1 a2; wipe a2 a3; meet a1 a2 a3; counts a2 a3; loss",
     "3 3; write a2 a3 b1 b2; wipe a2 a3; meet a1 a2 a3 b1 b2; counts a2 a3; no_loss",
     "3; write a1 a2; wipe a1; hear a1 a2 a3; counts a1; no_loss",
+    // A possible loss is reported until an operator acknowledges it.
+    "3; write a1 a2; wipe a2 a3; meet a1 a2 a3; restart a1 a2 a3; loss; power a1 a2 a3; loss",
+    "3; write a1 a2; wipe a2 a3; meet a1 a2 a3; acknowledge a2 a3; no_loss; meet a1 a2 a3; \
+     restart a2 a3; no_loss",
 ];
 
 #[test]
@@ -134,6 +138,7 @@ impl World {
         match verb {
             "wipe" => cluster.replace_disk(node),
             "restart" => cluster.restart(node),
+            "acknowledge" => cluster.acknowledge_loss(node),
             "power" => cluster.lose_power(node),
             "rewind" => {
                 let engine = cluster.engine(node);

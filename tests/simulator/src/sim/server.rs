@@ -191,6 +191,8 @@ impl Simulation {
             Effect::Persist { number, bytes } => self.persist_state(node, number, bytes),
             Effect::Run(Job::Layout(job)) => self.begin_layout(node, job),
             Effect::Run(Job::Sizes(job)) => self.measure_sizes(node, job),
+            // Simulated restores keep no notes.
+            Effect::Run(Job::Restores(_)) => {}
             Effect::Measure(inquiry) => {
                 if let Some((measured, stack)) = self.measure(node).zip(self.stack_mut(node)) {
                     stack.server.handle_measurements(now, inquiry, &measured);

@@ -216,7 +216,7 @@ impl Simulation {
         };
         Some(MemberReport {
             impaired: server.report(now, &measured)?.condition.impaired,
-            ..status.into()
+            ..(*status).into()
         })
     }
 

@@ -191,6 +191,11 @@ impl StepCluster {
         self.handle(node, Input::DiskWasLost);
     }
 
+    /// Tells a node that an operator knows of a possible loss.
+    pub fn acknowledge_loss(&mut self, node: NodeId) {
+        self.handle(node, Input::AcknowledgeLoss);
+    }
+
     /// Tells a node whether a member is away, as its control machine would.
     pub fn notice_absence(&mut self, node: NodeId, is_absent: bool) {
         self.handle(node, Input::MemberAbsence(is_absent));

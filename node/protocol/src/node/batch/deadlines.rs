@@ -42,6 +42,7 @@ impl Input {
             | Self::TransferLimit(_)
             | Self::Dropped(_)
             | Self::DiskWasLost
+            | Self::AcknowledgeLoss
             | Self::MemberAbsence(_)
             | Self::Policies(_)
             | Self::StrongScope(_)
@@ -97,6 +98,7 @@ impl Input {
             | Self::TransferLimit(_)
             | Self::Dropped(_)
             | Self::DiskWasLost
+            | Self::AcknowledgeLoss
             | Self::MemberAbsence(_)
             | Self::Policies(_)
             | Self::InterruptPolls

@@ -117,6 +117,8 @@ pub enum Input {
     Dropped(DroppedBuckets),
     /// The node started as a new founder, but has learnt that it previously had another disk.
     DiskWasLost,
+    /// An operator knows that acknowledged writes may be lost, so the vnodes stop reporting that.
+    AcknowledgeLoss,
     /// Whether any node that owns data is away. It may be a stand-in for this node's vnodes.
     MemberAbsence(bool),
     /// The remaining settings that vnodes need from the agreed state.
@@ -178,6 +180,7 @@ impl Input {
                 | Self::TransferLimit(_)
                 | Self::Dropped(_)
                 | Self::DiskWasLost
+                | Self::AcknowledgeLoss
                 | Self::MemberAbsence(_)
                 | Self::Policies(_)
                 | Self::StrongScope(_)

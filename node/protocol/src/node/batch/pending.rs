@@ -62,6 +62,7 @@ impl Pending {
             | Input::TransferLimit(_)
             | Input::Dropped(_)
             | Input::DiskWasLost
+            | Input::AcknowledgeLoss
             | Input::MemberAbsence(_)
             | Input::Policies(_)
             | Input::Topology { .. } => None,

@@ -107,6 +107,7 @@ impl Topology {
                 .push(owner);
         }
         OwnersByRegion {
+            excludes_this_node: !regions.values().flatten().any(|&owner| owner == self.node),
             local: regions
                 .remove(&ring.region_of(self.node))
                 .unwrap_or_default(),

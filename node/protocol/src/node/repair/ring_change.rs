@@ -202,6 +202,9 @@ impl RingWork {
 fn end_catch_ups(vnodes: &mut Vnodes, batch: &mut Batch<'_>) {
     vnodes.visit_awake(|vnode| {
         if vnode.is_filled() && vnode.end_catch_up() {
+            // The final sync must cover this. With its marker, the vnode would restart as an owner
+            // that has lost its data.
+            vnode.update_catch_up_marker(&mut batch.stage);
             batch.touched.push(vnode.id());
         }
     });

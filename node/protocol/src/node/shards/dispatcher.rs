@@ -87,6 +87,7 @@ impl Dispatcher {
             | Input::Tick
             | Input::Dropped(_)
             | Input::DiskWasLost
+            | Input::AcknowledgeLoss
             | Input::MemberAbsence(_)
             | Input::Policies(_)
             | Input::StrongScope(_)

@@ -44,6 +44,7 @@ use crate::node::shards::Shard;
 use crate::node::strong::StrongKeys;
 use crate::node::turns::Turns;
 use crate::node::watches::Watches;
+use crate::vnode::Vnode;
 use crate::vnode::retries::FinishedReports;
 use common::time::{Moment, Time};
 use housekeeping::Housekeeping;
@@ -354,6 +355,7 @@ impl VnodeManager {
             | Input::TransferLimit(_)
             | Input::Dropped(_)
             | Input::DiskWasLost
+            | Input::AcknowledgeLoss
             | Input::MemberAbsence(_)
             | Input::Policies(_)
             | Input::StrongScope(_)
@@ -377,6 +379,10 @@ impl VnodeManager {
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
             Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
             Input::DiskWasLost => self.vnodes.catch_up_after_loss(batch),
+            Input::AcknowledgeLoss => {
+                self.vnodes.wake_all();
+                self.vnodes.visit_awake(Vnode::acknowledge_loss);
+            }
             Input::MemberAbsence(is_absent) => self.is_member_absent = is_absent,
             Input::Policies(policies) => {
                 if policies.intents_since_ms.is_some() {

@@ -274,6 +274,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Vnodes { scrub: false } => ("vnodes", monitors),
         Request::Vnodes { scrub: true } => ("scrub", Need::Admin),
         Request::Drain(_) | Request::DrainAcceptingOutage => ("drain", Need::Admin),
+        Request::AcknowledgeLoss => ("acknowledge_loss", Need::Admin),
         Request::Ring(request) => match request {
             RingRequest::Show => ("show_ring", monitors),
             RingRequest::Stage(_) => ("stage_roles", Need::Admin),

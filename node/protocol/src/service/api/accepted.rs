@@ -92,6 +92,8 @@ pub enum NodeTask {
     Drain(bool),
     /// Start refusing operations even if no other owner serves some keys.
     DrainAcceptingOutage,
+    /// Stop reporting that writes may be lost, and send the status of this node.
+    AcknowledgeLoss,
     /// Change the access rules.
     ChangeAccess(AccessChange),
     /// Send the requests that the access rules do not allow.

@@ -81,6 +81,9 @@ impl ClientApi {
                 }
                 if let Some(vitals) = &mut status.vitals {
                     (vitals.index_omissions).retain(|index| has_any_right(&index.bucket));
+                    let restoring = vitals.restoring_buckets.iter_mut();
+                    let hidden = restoring.filter(|bucket| !has_any_right(bucket));
+                    hidden.for_each(|bucket| HIDDEN.clone_into(bucket));
                 }
             }
             Response::Traffic(report) => {

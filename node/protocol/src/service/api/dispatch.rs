@@ -127,6 +127,7 @@ impl ClientApi {
             Request::Forming => task(NodeTask::Forming),
             Request::Drain(drains) => task(NodeTask::Drain(drains)),
             Request::DrainAcceptingOutage => task(NodeTask::DrainAcceptingOutage),
+            Request::AcknowledgeLoss => task(NodeTask::AcknowledgeLoss),
             Request::Ring(request) => task(NodeTask::Ring(request)),
             Request::FinishUpgrade => task(NodeTask::FinishUpgrade),
         }

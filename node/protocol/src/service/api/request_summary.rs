@@ -107,6 +107,7 @@ impl RequestSummary {
             | Request::Ring(_)
             | Request::Drain(_)
             | Request::DrainAcceptingOutage
+            | Request::AcknowledgeLoss
             | Request::Access(_)
             | Request::FinishUpgrade => None,
         }

@@ -13,11 +13,13 @@ use super::kinds::visible_rows;
 use super::location::{KeyLocation, deadline};
 use super::selection::ROWS_PER_PAGE;
 use super::write::{digest_of, op_id};
-use crate::base::keys::{KeyPrefix, RESERVED_BUCKET, successor};
+use crate::base::keys::{KeyPrefix, successor};
 use crate::base::messages::{Range, Selection};
 use crate::coordinator::{
     ClientOperation, OperationError, ReadDone, ReadOperation, WriteDone, WriteOperation,
 };
+use crate::service::cluster::BucketRecord;
+use crate::service::restores::notes_prefix;
 use crate::vnode::core::{Action, Command, FieldEdit, Target};
 use common::time::{Moment, Time};
 use crdt::Context;
@@ -72,6 +74,14 @@ impl ClientApi {
         }
     }
 
+    /// Returns the prefix of a bucket's notes, if this node owns them.
+    pub fn own_notes(&self, bucket: &BucketRecord) -> Option<KeyPrefix> {
+        let ring = &self.cluster().ok()?.ring;
+        let token = ring.token(bucket.id, RestoreRequest::NOTES_KEY);
+        let is_owner = ring.preference(bucket.n, token).contains(self.node);
+        is_owner.then(|| notes_prefix(bucket, token))
+    }
+
     pub(super) fn restore_response(
         &self,
         now: Moment,
@@ -112,18 +122,8 @@ pub(super) fn notes_written(done: Result<WriteDone, OperationError>) -> Result<R
     Ok(Response::Restore(RestoreResponse::Written))
 }
 
-/// Returns the prefix of a bucket's notes, which are the elements of a set in reserved rows.
 fn notes_of(location: &KeyLocation<'_>) -> KeyPrefix {
-    let n = location.bucket.n.into();
-    let generation = location.bucket.storage_id();
-    let generation = generation.0.to_be_bytes();
-    KeyPrefix::new(
-        n,
-        location.token,
-        RESERVED_BUCKET,
-        RestoreRequest::NOTES_KEY,
-        &generation,
-    )
+    notes_prefix(location.bucket, location.token)
 }
 
 fn range_of(prefix: &KeyPrefix, limit: Option<u32>) -> Range {

@@ -30,6 +30,10 @@ impl Control {
             NodeTask::Drain(true) => self.drain(now, ticket),
             NodeTask::Drain(false) => self.set_drained(now, ticket, false),
             NodeTask::DrainAcceptingOutage => self.set_drained(now, ticket, true),
+            NodeTask::AcknowledgeLoss => {
+                self.emit(Effect::Submit(Input::AcknowledgeLoss));
+                self.describe(ticket, Subject::Node);
+            }
             NodeTask::Status => self.begin_survey(now.time, Purpose::Status { ticket }),
             NodeTask::NodeStatus => self.describe(ticket, Subject::Node),
             NodeTask::Traffic => self.describe(ticket, Subject::Traffic),

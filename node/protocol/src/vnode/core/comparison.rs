@@ -266,6 +266,11 @@ impl Vnode {
             .update_marker(self.state.id, stage)
     }
 
+    /// Stops reporting a possible loss. Housekeeping then deletes the marker.
+    pub(crate) fn acknowledge_loss(&mut self) {
+        self.state.owners.catch_up_mut().acknowledge_loss();
+    }
+
     /// Lets a vnode count for reads at once, because its partition has never had a write.
     pub(crate) fn mark_unused(&mut self) {
         self.state.owners.catch_up_mut().end_as_unused();

@@ -12,7 +12,9 @@
 //! - Half of a region's owners, all of which counted for reads when sending their clocks. These
 //!   owners overlap every write majority of that region. To skip an owner in the vnode's own
 //!   region, the half must be in that region, and n must be at least 4.
-//! - All owners in all regions. No better copy exists then, but the vnode reports a possible loss.
+//! - All owners in all regions. No better copy exists then, but the vnode reports a possible loss,
+//!   until an operator acknowledges it. A vnode that a ring change brings here reports none: no
+//!   write has relied on that vnode, and an owner that has lost data reports the loss itself.
 //!
 //! After `kill -9` or an orderly stop, a vnode still has every write acknowledged as `wal` or
 //! `synced`, and counts at once.
@@ -29,15 +31,24 @@ use ring::{NodeId, VnodeId};
 #[derive(Debug, Clone)]
 pub(crate) struct CatchUp {
     is_under_way: bool,
-    /// The store has the marker.
-    is_marked: bool,
+    /// The marker that the store has.
+    stored: Option<Marker>,
     /// The vnode is new, was emptied, or comes from a copy of the disk.
     has_lost_data: bool,
-    /// The catch-up has ended without enough intact owners.
+    /// A catch-up has ended without enough intact owners, and no operator has acknowledged that.
     may_have_lost_writes: bool,
     /// The owners that this vnode no longer waits for.
     progress: BTreeMap<NodeId, Progress>,
     regions: OwnersByRegion,
+}
+
+/// What the store remembers of a catch-up. Releases up to 0.7.0 take the last two for the first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Marker {
+    CatchingUp,
+    LostData,
+    PossibleLoss,
+    CatchingUpAfterPossibleLoss,
 }
 
 /// Why a vnode no longer waits for an owner. Later variants prove more.
@@ -58,6 +69,32 @@ pub(super) enum Progress {
 pub(crate) struct OwnersByRegion {
     pub(crate) local: Vec<NodeId>,
     pub(crate) distant: Vec<Vec<NodeId>>,
+    /// This node is none of them, because a ring change is still bringing the vnode here.
+    pub(crate) excludes_this_node: bool,
+}
+
+impl Marker {
+    fn decode(stored: &[u8]) -> Self {
+        match stored {
+            [1] => Self::LostData,
+            [2] => Self::PossibleLoss,
+            [3] => Self::CatchingUpAfterPossibleLoss,
+            _ => Self::CatchingUp,
+        }
+    }
+
+    fn encode(self) -> Vec<u8> {
+        match self {
+            Self::CatchingUp => Vec::new(),
+            Self::LostData => vec![1],
+            Self::PossibleLoss => vec![2],
+            Self::CatchingUpAfterPossibleLoss => vec![3],
+        }
+    }
+
+    fn has_possible_loss(self) -> bool {
+        matches!(self, Self::PossibleLoss | Self::CatchingUpAfterPossibleLoss)
+    }
 }
 
 impl CatchUp {
@@ -65,7 +102,7 @@ impl CatchUp {
     pub(crate) fn new(must_catch_up: bool, is_marked: bool) -> Self {
         Self {
             is_under_way: must_catch_up || is_marked,
-            is_marked,
+            stored: is_marked.then_some(Marker::CatchingUp),
             has_lost_data: false,
             may_have_lost_writes: false,
             progress: BTreeMap::new(),
@@ -75,21 +112,19 @@ impl CatchUp {
 
     /// Returns the state of a vnode that starts with this marker in the store.
     pub(crate) fn recover(may_lack_writes: bool, is_new: bool, marker: Option<&[u8]>) -> Self {
-        let is_loss_marked = marker == Some(LOST_DATA);
-        let is_marked = if is_new {
-            is_loss_marked
-        } else {
-            marker.is_some()
-        };
+        let stored = marker.map(Marker::decode);
+        let is_marked = stored.is_some_and(|marker| marker != Marker::PossibleLoss);
         Self {
-            has_lost_data: is_new || is_loss_marked,
+            stored,
+            has_lost_data: is_new || stored == Some(Marker::LostData),
+            may_have_lost_writes: stored.is_some_and(Marker::has_possible_loss),
             ..Self::new(may_lack_writes || is_new, is_marked)
         }
     }
 
     /// Stages a marker that makes the vnode start as having lost its data.
     pub(crate) fn mark_loss(id: VnodeId, stage: &mut Stage<'_>) {
-        stage.put(Table::Meta, catch_up_key(id), LOST_DATA.to_vec());
+        stage.put(Table::Meta, catch_up_key(id), Marker::LostData.encode());
     }
 
     /// Returns true while the vnode is catching up after losing its data.
@@ -100,6 +135,11 @@ impl CatchUp {
     /// Returns true if the catch-up ended although too few intact owners were left.
     pub(crate) fn may_have_lost_writes(&self) -> bool {
         self.may_have_lost_writes
+    }
+
+    /// Stops reporting a possible loss.
+    pub(crate) fn acknowledge_loss(&mut self) {
+        self.may_have_lost_writes = false;
     }
 
     pub(crate) fn set_regions(&mut self, regions: OwnersByRegion) {
@@ -141,9 +181,9 @@ impl CatchUp {
         self.is_under_way
     }
 
-    /// Returns true if the vnode has caught up and its marker is deleted.
+    /// Returns true if the vnode has caught up and the store says so too.
     pub(crate) fn is_over(&self) -> bool {
-        !self.is_under_way && !self.is_marked
+        !self.is_under_way && self.stored == self.marker()
     }
 
     /// Records progress with an owner, unless more is known already.
@@ -163,9 +203,15 @@ impl CatchUp {
     /// Ends the catch-up when no other owner is left to wait for.
     pub(crate) fn end_if_done(&mut self, mut others: impl Iterator<Item = NodeId>) {
         if self.is_under_way && !others.any(|other| self.awaits(other)) {
-            self.may_have_lost_writes = self.has_lost_data && !self.has_intact_region();
+            self.may_have_lost_writes |= self.has_lost_own_copy() && !self.has_intact_region();
             self.is_under_way = false;
         }
+    }
+
+    /// Returns true if the data that the vnode lacks may include its copies of acknowledged writes.
+    fn has_lost_own_copy(&self) -> bool {
+        mutant!(ReceiverReportsLoss => return self.has_lost_data);
+        self.has_lost_data && !self.regions.excludes_this_node
     }
 
     /// Lets a vnode count whose partition has never had a write.
@@ -181,17 +227,26 @@ impl CatchUp {
 
     /// Brings the stored marker in line with the state. Returns true if the marker was written.
     pub(crate) fn update_marker(&mut self, id: VnodeId, stage: &mut Stage<'_>) -> bool {
-        if self.is_under_way == self.is_marked {
+        let marker = self.marker();
+        if std::mem::replace(&mut self.stored, marker) == marker {
             return false;
         }
-        self.is_marked = self.is_under_way;
-        if self.is_marked {
-            let marker = if self.has_lost_data { LOST_DATA } else { &[] };
-            stage.put(Table::Meta, catch_up_key(id), marker.to_vec());
-        } else {
-            stage.delete(Table::Meta, catch_up_key(id));
+        match marker {
+            Some(marker) => stage.put(Table::Meta, catch_up_key(id), marker.encode()),
+            None => stage.delete(Table::Meta, catch_up_key(id)),
         }
-        self.is_marked
+        marker.is_some()
+    }
+
+    /// Returns the marker that the store should have.
+    fn marker(&self) -> Option<Marker> {
+        match (self.is_under_way, self.may_have_lost_writes) {
+            (true, _) if self.has_lost_data => Some(Marker::LostData),
+            (true, true) => Some(Marker::CatchingUpAfterPossibleLoss),
+            (true, false) => Some(Marker::CatchingUp),
+            (false, true) => Some(Marker::PossibleLoss),
+            (false, false) => None,
+        }
     }
 }
 
@@ -201,33 +256,36 @@ impl CatchUp {
 /// of the loss. Otherwise, after a crash in between, the next process would take stale clocks as
 /// current and count for reads.
 pub fn mark_all_catching_up(source: &dyn Source) -> Result<WriteBatch, SourceError> {
-    mark_all(source, &[])
+    mark_all(source, Marker::CatchingUp)
 }
 
 /// Marks every vnode in a store that comes from an older copy of its disk.
 pub fn mark_all_restored(source: &dyn Source) -> Result<WriteBatch, SourceError> {
-    mark_all(source, LOST_DATA)
+    mark_all(source, Marker::LostData)
 }
 
-fn mark_all(source: &dyn Source, value: &[u8]) -> Result<WriteBatch, SourceError> {
+fn mark_all(source: &dyn Source, marker: Marker) -> Result<WriteBatch, SourceError> {
     let mut stage = Stage::new(source);
-    let mut markers = Vec::new();
+    let mut keys = Vec::new();
     let (from, to) = checkpoint_range();
     source.scan(Table::Meta, &from, &to, &mut |key, _| {
-        markers.extend(catch_up_key_beside(key));
+        keys.extend(catch_up_key_beside(key));
         ControlFlow::Continue(())
     })?;
-    for marker in markers {
-        // A power failure during a refill must not erase the note of the loss.
-        if stage.get(Table::Meta, &marker)?.as_deref() != Some(LOST_DATA) {
-            stage.put(Table::Meta, marker, value.to_vec());
-        }
+    for key in keys {
+        let stored = stage.get(Table::Meta, &key)?;
+        // A power failure must not erase the note of a loss.
+        let marker = match (stored.as_deref().map(Marker::decode), marker) {
+            (Some(Marker::LostData), _) => Marker::LostData,
+            (Some(stored), Marker::CatchingUp) if stored.has_possible_loss() => {
+                Marker::CatchingUpAfterPossibleLoss
+            }
+            _ => marker,
+        };
+        stage.put(Table::Meta, key, marker.encode());
     }
     Ok(stage.into_changes())
 }
-
-/// The marker of a vnode that has lost its data.
-const LOST_DATA: &[u8] = &[1];
 
 #[cfg(test)]
 mod tests {

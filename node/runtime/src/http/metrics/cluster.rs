@@ -100,6 +100,14 @@ impl Metrics {
         }
     }
 
+    pub(crate) fn show_unfinished_restores(&self, buckets: Vec<String>) {
+        self.bucket_restore_unfinished.clear();
+        for bucket in buckets {
+            let labels = [("bucket", bucket)];
+            self.bucket_restore_unfinished.get_or_create(&labels).set(1);
+        }
+    }
+
     pub(super) fn show_region_lags(&self, lags: &BTreeMap<Region, Duration>) {
         self.region_lag_seconds.clear();
         for (region, lag) in lags {

@@ -127,6 +127,9 @@ table! {
         bucket_bytes: Family<Names<2>, Counter>;
         /// The share of its limit that a `bucket` uses. At 1, writes that add data fail.
         bucket_limit_used_ratio: Family<Names<1>, FloatGauge>;
+        /// 1 for a `bucket` that a restore has begun to write and has not finished. Only some nodes
+        /// report each bucket.
+        bucket_restore_unfinished: Family<Names<1>, Gauge>;
         /// The bytes of a `bucket` that count towards its limit.
         bucket_used_bytes: Family<Names<1>, Gauge>;
         /// Requests and connections refused for a missing right, a quota, a revoked key, or because
@@ -212,6 +215,9 @@ table! {
         vnodes: Gauge => statistics.vnodes;
         /// Vnodes that do not count for reads yet.
         vnodes_catching_up: Gauge => statistics.catching_up;
+        /// Vnodes that were refilled from too few intact owners. Above 0, acknowledged writes may
+        /// be lost.
+        vnodes_with_possible_loss: Gauge => statistics.possible_losses;
         /// Vnodes that are out of use because they are damaged or unreadable. Above 0, check the
         /// disk; the other owners replace the data.
         vnodes_quarantined: Gauge => statistics.quarantined.len() as u64;

@@ -126,6 +126,7 @@ fn requests_about_the_cluster() -> Vec<Request> {
         Request::Unreachable,
         Request::NodeStatus,
         Request::DrainAcceptingOutage,
+        Request::AcknowledgeLoss,
         Request::Forming,
         Request::Time,
         Request::Knock { node: 2 },
@@ -333,7 +334,7 @@ fn responses_of_the_runtime() -> Vec<Response> {
     };
     vec![
         Response::Status(status.clone()),
-        Response::NodeStatus(NodeStatus {
+        Response::NodeStatus(Box::new(NodeStatus {
             status,
             ready: true,
             reasons: Vec::new(),
@@ -341,7 +342,7 @@ fn responses_of_the_runtime() -> Vec<Response> {
             formats: None,
             vitals: None,
             enforces_access: true,
-        }),
+        })),
         Response::AccessAudit(AccessAudit::default()),
         Response::Vnodes(vec![VnodeStatus::default()]),
         Response::Traffic(wire::TrafficReport::default()),
@@ -375,6 +376,7 @@ fn assert_every_request(requests: &[Request]) {
             | Request::Ring(_)
             | Request::Drain(_)
             | Request::DrainAcceptingOutage
+            | Request::AcknowledgeLoss
             | Request::Access(_)
             | Request::FinishUpgrade
             | Request::ShowBucket { .. }
