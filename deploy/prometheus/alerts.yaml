@@ -95,6 +95,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found damaged data."
           runbook_url: docs/troubleshoot.md#the-disk-is-damaged
+      - alert: StarlingWritesMayBeLost
+        expr: starling_vnodes_with_possible_loss > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports that acknowledged writes may be lost."
+          runbook_url: docs/troubleshoot.md#a-node-has-lost-data
+      - alert: StarlingRestoreUnfinished
+        expr: max by (job, bucket) (starling_bucket_restore_unfinished) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A restore into {{ $labels.bucket }} has not finished, so keys may be missing."
+          runbook_url: docs/backup.md#a-restore-was-interrupted
       - alert: StarlingDiskFails
         expr: increase(starling_failed_commits_total[10m]) > 0
         for: 1m

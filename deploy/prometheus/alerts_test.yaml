@@ -113,6 +113,30 @@ tests:
               runbook_url: docs/troubleshoot.md#the-disk-is-damaged
   - interval: 1m
     input_series:
+      - {series: 'starling_vnodes_with_possible_loss{instance="a"}', values: 0 3x80}
+    alert_rule_test:
+      - {alertname: StarlingWritesMayBeLost, eval_time: 0m}
+      - alertname: StarlingWritesMayBeLost
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: critical}
+            exp_annotations:
+              summary: a reports that acknowledged writes may be lost.
+              runbook_url: docs/troubleshoot.md#a-node-has-lost-data
+  - interval: 1m
+    input_series:
+      - {series: 'starling_bucket_restore_unfinished{instance="a",bucket="b"}', values: 1x80}
+    alert_rule_test:
+      - {alertname: StarlingRestoreUnfinished, eval_time: 0m}
+      - alertname: StarlingRestoreUnfinished
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {bucket: b, severity: warning}
+            exp_annotations:
+              summary: A restore into b has not finished, so keys may be missing.
+              runbook_url: docs/backup.md#a-restore-was-interrupted
+  - interval: 1m
+    input_series:
       - {series: 'starling_failed_commits_total{instance="a"}', values: 0+1x80}
     alert_rule_test:
       - {alertname: StarlingDiskFails, eval_time: 0m}

@@ -119,7 +119,7 @@ async fn other_restores_keep_out_of_an_interrupted_one() -> anyhow::Result<()> {
         let line = format!("restore r --bucket b --into continued {other}");
         says(&cluster, &line, 1, &[&repeat, "abandon-restore"]).await?;
     }
-    says(&cluster, "status", 0, &["abandoned, continued, replaced"]).await?;
+    says(&cluster, "status", 2, &["abandoned, continued, replaced"]).await?;
 
     let continued = format!("restore r {}", into("continued"));
     let replaced = "restore r --bucket b --into replaced --replace";

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{back_up, run, says, single_node};
 use starling::Right;
 use starling_tests::access::everywhere;
-use starling_tests::cluster::{Cluster, Options};
+use starling_tests::cluster::{Cluster, Options, until};
 
 /// Restores the first three of four parts of a dropped bucket. Returns the name of the backup.
 async fn three_quarters() -> anyhow::Result<(Cluster, String)> {
@@ -101,9 +101,13 @@ async fn only_a_complete_backup_is_recent_enough() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn status_names_a_restore_to_the_clients_that_see_its_bucket() -> anyhow::Result<()> {
+async fn status_is_degraded_during_a_restore_and_names_it_to_those_who_may_know()
+-> anyhow::Result<()> {
     let (cluster, good) = three_quarters().await?;
-    let status = json_of(&cluster, "status").await?;
+    let status = cluster.run_line("--json status").await?;
+    status.expect(2, &["degraded"])?;
+    let status: Value = serde_json::from_str(&status.out)?;
+    says(&cluster, "status --nodes", 0, &["has not finished"]).await?;
     let restore = &status["unfinished_restores"][0];
     ensure!(restore["backup"] == good, "{status}");
     ensure!(restore["buckets"] == json!(["orders"]) && restore["unfinished_parts"] == json!([4]));
@@ -115,14 +119,20 @@ async fn status_names_a_restore_to_the_clients_that_see_its_bucket() -> anyhow::
         everywhere(|| admin.grant(client, &[Right::Monitor], &[])).await?;
     }
     everywhere(|| admin.enforce_access(true)).await?;
-    for (client, line, is_told) in [
-        ("timer", "backup create r", true),
-        ("shop", "status", true),
-        ("monitor", "status", false),
+    let monitor = cluster.certificates().client("monitor")?;
+    let monitor_gets = async |code| {
+        let status = cluster.run_line_as(&monitor, "status").await.ok()?;
+        (status.code == code).then_some(())
+    };
+    until("a monitor sees the restore", || monitor_gets(2)).await?;
+    for (client, line, code, is_told) in [
+        ("timer", "backup create r", 0, true),
+        ("shop", "status", 2, true),
+        ("monitor", "status", 2, false),
     ] {
         let files = cluster.certificates().client(client)?;
         let output = cluster.run_line_as(&files, line).await?;
-        output.expect(0, &[])?;
+        output.expect(code, &[])?;
         let text = format!("{output:?}");
         let names = [text.contains(&good), text.contains("orders")];
         ensure!(names == [is_told; 2], "{client}: {text}");
@@ -132,6 +142,33 @@ async fn status_names_a_restore_to_the_clients_that_see_its_bucket() -> anyhow::
     ensure!(restore["next"].to_string().contains(&next));
     run(&cluster, &[&format!("restore r {next}")]).await?;
     ensure!(json_of(&cluster, "status").await?["unfinished_restores"] == json!([]));
+    until("a monitor sees the end", || monitor_gets(0)).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prune_keeps_the_backup_of_an_unfinished_restore_without_a_new_backup()
+-> anyhow::Result<()> {
+    let (cluster, good) = three_quarters().await?;
+    let prune = "backup prune r --keep-last 1 --accept-shrinkage";
+    says(&cluster, prune, 0, &[&format!("{good} stays")]).await?;
+    let last = format!("restore r --backup {good} --part 4/4");
+    says(&cluster, &last, 0, &["is complete"]).await?;
+    let keys = cluster.run_line("keys orders").await?;
+    ensure!(keys.out.lines().count() == 100, "{keys:?}");
+    says(&cluster, prune, 0, &[&format!("deleted {good}")]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_that_cannot_pin_its_backup_says_so() -> anyhow::Result<()> {
+    let (cluster, good) = three_quarters().await?;
+    // A file in place of the folder refuses writes even to root.
+    let running = cluster.directory().join("r/running");
+    std::fs::remove_dir_all(&running)?;
+    std::fs::write(&running, "")?;
+    let last = format!("restore r --backup {good} --part 4/4");
+    says(&cluster, &last, 0, &["cannot be protected", "is complete"]).await?;
     cluster.finish()
 }
 

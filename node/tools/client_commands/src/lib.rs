@@ -15,6 +15,7 @@
 )]
 
 pub mod access;
+mod acknowledge_loss;
 pub mod backup;
 pub mod bench;
 pub mod bucket;

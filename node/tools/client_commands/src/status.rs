@@ -25,6 +25,9 @@ pub struct StatusOptions {
     /// Also show the layout, and each node's id, address, vnodes, requests and round-trip time.
     #[arg(long)]
     wide: bool,
+    /// Judge only the nodes: a possible loss or an unfinished restore does not change the verdict.
+    #[arg(long)]
+    nodes: bool,
 }
 
 /// The output of `status --json`.
@@ -43,7 +46,11 @@ pub async fn run(client: &Client, options: StatusOptions, output: Output) -> any
         collect_with_seeds(client),
         backup::unfinished_restores(client, RESTORES_PATIENCE)
     );
-    let cluster = cluster?;
+    let mut cluster = cluster?;
+    // What this client has just read itself is newer than the nodes' reports, and says more.
+    (cluster.restoring).retain(|bucket| !restores.checked.contains(bucket));
+    cluster.may_lack_data =
+        !options.nodes && (cluster.reports_missing_data() || !restores.found.is_empty());
     if output.is_json() {
         output.json(&Document {
             status: ClusterStatus::of(&cluster),
@@ -54,7 +61,7 @@ pub async fn run(client: &Client, options: StatusOptions, output: Output) -> any
         print(&cluster, options, output)?;
         print_restores(&restores, cluster.health.verdict, output)?;
     }
-    Ok(match cluster.health.verdict {
+    Ok(match cluster.verdict() {
         Verdict::Healthy => Exit::Done,
         Verdict::Degraded => Exit::Degraded,
         Verdict::Unavailable => Exit::Unavailable,

@@ -113,7 +113,7 @@ pub(super) fn verdict(view: &View) -> (Style, &'static str) {
         .summary
         .as_ref()
         .filter(|_| view.outdated_for().is_none());
-    match current.map(|summary| summary.health.verdict) {
+    match current.map(|summary| summary.verdict) {
         None => (Style::Dim, "Unknown"),
         Some(Verdict::Healthy) => (Style::Good, "OK"),
         Some(Verdict::Degraded) => (Style::Warning, "Degraded"),

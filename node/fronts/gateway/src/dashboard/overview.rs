@@ -122,6 +122,9 @@ fn sentence(summary: &Summary) -> String {
         many => format!("{many} of {all} nodes need attention"),
     };
     match summary.health.verdict {
+        Verdict::Healthy if summary.verdict != Verdict::Healthy => {
+            "All nodes work, but data may be missing.".to_owned()
+        }
         Verdict::Healthy => format!(
             "The cluster is healthy, with {} and {} partitions.",
             quantity(all as u64, "node"),

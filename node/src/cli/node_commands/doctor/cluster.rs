@@ -39,7 +39,7 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
     let advice = summary
         .advice
         .iter()
-        .filter(|_| summary.health.verdict != Verdict::Healthy);
+        .filter(|_| summary.verdict != Verdict::Healthy);
     report.add(
         "health",
         advice.map(|text| {

@@ -1,8 +1,8 @@
 //! Unfinished restores: how a restore marks its buckets, and what other restores, backups and
 //! `status` learn from the marks.
 //!
-//! `status` reads the marks only of the buckets that its client can see, so a client with only the
-//! right `monitor` learns of no restore.
+//! `status` reads the marks only of the buckets that its client can see, and learns of the others
+//! from the nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,6 +38,8 @@ pub struct UnfinishedRestore {
 pub struct UnfinishedRestores {
     /// Each restore with its buckets.
     pub found: BTreeMap<UnfinishedRestore, BTreeSet<String>>,
+    /// The buckets whose marks were read.
+    pub checked: BTreeSet<String>,
     /// The buckets about which no node has answered in time.
     pub unchecked: BTreeSet<String>,
 }
@@ -66,6 +68,7 @@ pub async fn unfinished_restores(client: &Client, patience: Duration) -> Unfinis
             let buckets = restores.found.entry(restore).or_default();
             buckets.insert(name.clone());
         }
+        restores.checked.insert(name);
     }
     restores
 }

@@ -7,6 +7,7 @@
 
 mod advice;
 mod members;
+mod missing_data;
 mod poll;
 mod regions;
 mod settings;
@@ -14,7 +15,7 @@ mod settings;
 mod tests;
 mod words;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use futures_util::future::join_all;
@@ -26,7 +27,9 @@ pub use members::full_zone;
 pub(crate) use members::region_of;
 pub use members::{phi, phi_text, state_name};
 pub use poll::decode;
-use poll::{KnownRing, ask_all, ask_for_ring, ask_for_silence, best_connected};
+use poll::{
+    KnownRing, ask_all, ask_for_other_rings, ask_for_ring, ask_for_silence, best_connected,
+};
 pub use regions::{RegionState, RegionSummary};
 use ring::{FormingId, MemberState, NodeId, RingState};
 use starling::wire::{ForeignNode, MemberStatus, Reason, RingReport};
@@ -47,8 +50,14 @@ pub struct ClusterReport {
     pub buckets: Vec<BucketGroup>,
     /// The plan for the ring.
     pub plan: RingReport,
-    /// The verdict, and the state of each partition.
+    /// The same from each other node that has answered.
+    pub(crate) other_plans: Vec<RingReport>,
+    /// The verdict on the nodes, and the state of each partition.
     pub health: Assessment,
+    /// The buckets with an unfinished restore, as the nodes saw them a moment ago.
+    pub restoring: BTreeSet<String>,
+    /// Whether data may be missing, which makes the [verdict](Self::verdict) degraded at best.
+    pub may_lack_data: bool,
     /// Which creation of the cluster this is.
     pub(crate) forming: Option<FormingId>,
     /// The nodes of other formings that members have met or that seeds lead to, by their ids.
@@ -73,6 +82,7 @@ impl ClusterReport {
         let silences = join_all(Vec::from_iter(silences)).await;
         Ok(Self {
             forming: client.topology().forming(),
+            other_plans: ask_for_other_rings(client, &report.reports, report.plan.node).await,
             last_heard_ms: silences.into_iter().flatten().collect(),
             ..report
         })
@@ -101,7 +111,9 @@ impl ClusterReport {
         let foreign = reports.values().flat_map(MemberReport::foreign_nodes);
         // A node that has answered has joined this forming since it was met.
         let foreign = foreign.filter(|foreign| !reports.contains_key(&foreign.node));
-        Some(Self {
+        let mut report = Self {
+            restoring: missing_data::restoring_buckets(&reports),
+            may_lack_data: false,
             forming: None,
             last_heard_ms: BTreeMap::new(),
             foreign: foreign
@@ -113,7 +125,10 @@ impl ClusterReport {
             ring: known.ring,
             buckets: known.buckets,
             plan: known.plan,
-        })
+            other_plans: Vec::new(),
+        };
+        report.may_lack_data = report.reports_missing_data();
+        Some(report)
     }
 
     /// Returns the members. The first one is the node whose view this is.

@@ -33,7 +33,7 @@ impl ClusterReport {
 
     /// Returns the verdict in a word, and how bad that is.
     pub fn health_word(&self) -> (Style, &'static str) {
-        match self.health.verdict {
+        match self.verdict() {
             Verdict::Healthy => (Style::Good, "OK"),
             Verdict::Degraded => (Style::Warning, "DEGRADED"),
             Verdict::Unavailable => (Style::Error, "UNAVAILABLE"),

@@ -12,7 +12,7 @@ use crate::Style;
 use crate::clock::Stopwatch;
 use crate::report::{ClusterReport, RegionSummary, full_zone};
 use crate::ring_view::{RingView, under_way};
-use common::health::{Assessment, BucketGroup, BucketHealth, PartitionState};
+use common::health::{Assessment, BucketGroup, BucketHealth, PartitionState, Verdict};
 pub use document::{
     BucketCoverage, ClusterStatus, Coverage, ForeignNode, Member, Observer, Reason, Region,
 };
@@ -60,7 +60,9 @@ async fn collect(client: &Client) -> anyhow::Result<ClusterReport> {
 /// What `status` says, for a program that shows it in another way.
 #[derive(Debug)]
 pub struct Summary {
-    /// The verdict, and the state of each partition.
+    /// The verdict on the nodes and on the data together.
+    pub verdict: Verdict,
+    /// The verdict on the nodes, and the state of each partition.
     pub health: Assessment,
     /// The state of each partition for each group of buckets.
     bucket_states: Vec<(BucketGroup, Vec<PartitionState>)>,
@@ -182,6 +184,7 @@ impl Summary {
             regions: cluster.regions(),
             status: ClusterStatus::of(&cluster),
             has_plan,
+            verdict: cluster.verdict(),
             destination: destination.map_or_else(|| Arc::clone(&layout), Arc::new),
             health: cluster.health,
             members,

@@ -48,6 +48,7 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
     );
     advice.extend(split);
     advice.extend(foreign_advice(cluster));
+    advice.extend(cluster.restore_advice());
     let served = match cluster.health.verdict {
         Verdict::Healthy | Verdict::Degraded => " Other nodes serve its keys.",
         Verdict::Unavailable => "",
