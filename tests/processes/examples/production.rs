@@ -1,4 +1,5 @@
-//! Runs the commands of `docs/production.md`. Each machine is a directory and a loopback address.
+//! Runs the commands of `docs/production.md`, loses the cluster, and rebuilds it as
+//! `docs/backup.md` says. Each machine is a directory and a loopback address.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -59,14 +60,40 @@ done
 starling keys redis-0-strong
 "#;
 
+/// A last backup, and then the loss of all machines.
+const LOSE_CLUSTER: &str = r#"
+starling access limit shop --requests 500 --bytes 20MB
+starling map update carts saved-cart 'incr milk 2'
+starling backup create "$work/s3/backups/shop"
+starling access list >"$work/rules"
+cp backup.key "$work/first.key"
+unset STARLING_URL STARLING_BACKUP_KEY_FILE
+kill $(cat "$work/pids"); until has_stopped; do sleep 0.1; done
+rm -r "$work"/127.0.0.* "$work/pids"
+"#;
+
+/// The reader runs the commands that the restore has printed.
+const GRANT_AGAIN: &str = r#" 2>"$work/said"
+eval "$(grep '^  starling access' "$work/said")"
+starling access list | cmp - "$work/rules"
+(. ./shop.env && starling keys carts)
+"#;
+
+/// The timer's machine keeps its key, also if the page is repeated with another one.
+const KEEP_KEYS: &str = r#"
+cmp backup.key "$work/first.key"
+echo another >backup.key
+"#;
+
 #[tokio::test]
-async fn the_way_to_production_works_as_printed() -> anyhow::Result<()> {
+async fn the_way_to_production_and_back_from_a_loss_works_as_printed() -> anyhow::Result<()> {
     let Some(programs) = outside_program("promtool")?.zip(outside_program("valkey-cli")?) else {
         return Ok(());
     };
     let page = Page::read("docs/production.md")?;
     let blocks = page.blocks().into_iter().map(|block| block.text);
     let mut commands = blocks.collect::<Vec<_>>().join("\n");
+    commands += &format!("{USE_SERVERS}{LOSE_CLUSTER}{}", recovery(&page)?);
     let mut ports = Vec::new();
     for number in 1..=3 {
         let port = Port::reserve_at(Ipv4Addr::new(127, 0, 0, number).into())?;
@@ -77,17 +104,39 @@ async fn the_way_to_production_works_as_printed() -> anyhow::Result<()> {
     let commands = commands.replace("sleep 2;", "sleep 2; [ $((waits += 1)) -lt 100 ];");
     let (gateway, front) = (Port::reserve()?, Port::reserve()?);
     let variables = variables(gateway.address(), front.address(), programs.into());
-    let script = format!("{variables}{MACHINES}{commands}{USE_SERVERS}");
+    let script = format!("{variables}{MACHINES}{commands}");
     let directory = tempfile::tempdir()?;
     let out = run(&script, directory.path()).await?;
     ensure!(
         out.contains("SUCCESS") && out.contains(r#""kind":"map""#) && out.contains("lock:a"),
         "{out}"
     );
+    ensure!(out.lines().any(|line| line == "saved-cart"), "{out}");
     for repository in ["backups", "s3/backups/shop"] {
         ensure!(fs::read_dir(directory.path().join(repository))?.count() > 0);
     }
     Ok(())
+}
+
+/// Returns what the reader types after the loss of the cluster.
+fn recovery(production: &Page) -> anyhow::Result<String> {
+    let start = production.block("2. Start the nodes", "sh")?;
+    let page = Page::read("docs/backup.md")?;
+    let [restore, back_up] = page.blocks_below("The cluster is lost")?[..] else {
+        anyhow::bail!("the section must have two blocks");
+    };
+    let [restore, back_up] = [restore, back_up].map(|block| {
+        let commands = block.text.replace("$ ", "");
+        commands.replace("s3://", "$work/s3/")
+    });
+    let [key, timer] = production.blocks_below("6. Take a backup")?[..] else {
+        anyhow::bail!("the step must have two blocks");
+    };
+    let (key, timer) = (key.text.lines().next().unwrap(), timer.text);
+    Ok(format!(
+        "{start}\n{restore}{GRANT_AGAIN}{back_up}\n{key}\n{timer}{KEEP_KEYS}{timer}\n\
+         cmp \"$machine/etc/starling-backup/backup.key\" \"$work/first.key\"\n"
+    ))
 }
 
 fn variables(gateway: SocketAddr, front: SocketAddr, programs: [PathBuf; 2]) -> String {

@@ -73,9 +73,10 @@ pub(crate) fn run(options: &SetupOptions, output: Output) -> anyhow::Result<Exit
     let shown = options.directory.display();
     if fs::read_dir(&options.directory).is_ok_and(|mut entries| entries.next().is_some()) {
         bail!(
-            "{shown} is not empty, and may hold the keys of a cluster; nothing was written: name \
-             another directory with --directory. `starling cert` adds certificates to a cluster \
-             that exists"
+            "{shown} is not empty, and may hold the keys of a cluster; nothing was written. To \
+             rebuild that cluster, install the files in {shown}/{NODES} again: a new setup creates \
+             a new authority, which accepts none of the old certificates. To add certificates, use \
+             `starling cert`. For a different cluster, name another directory with --directory"
         );
     }
     let strong = strong_options(options, output)?;
