@@ -1,9 +1,10 @@
 //! Files that can be read in several ways. Each is refused with an option that settles the matter,
 //! and that option gives the right records.
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
+use super::mishaps::command;
 use super::{cluster, expect, file, records};
 use starling_tests::cluster::Cluster;
 
@@ -110,12 +111,20 @@ async fn marks_and_escapes_of_a_database_are_not_stored_as_text() -> anyhow::Res
 
     let trial = Trial::new(&cluster, "query.csv", "id,a\n1,NULL\n2,\"NULL\"\n")?;
     trial.is_refused("", &["--null NULL", "--null ''"]).await?;
-    trial.gives("--null NULL", json!([null, "NULL"])).await?;
+    let says = [":3: ", "--null-in-quotes", "--accept quoted-marks"];
+    trial.is_refused("--null NULL", &says).await?;
+    let as_text = "--null NULL --accept quoted-marks";
+    trial.gives(as_text, json!([null, "NULL"])).await?;
+    let as_null = "--null NULL --null-in-quotes";
+    trial.gives(as_null, json!([null, null])).await?;
     trial.gives("--null=", json!(["NULL", "NULL"])).await?;
-    let line = "import query.csv --bucket whole --kind value --key-field id --null NULL";
-    expect(&cluster, line).await?;
+    let line = format!("import query.csv --bucket whole --kind value --key-field id {as_text}");
+    expect(&cluster, &line).await?;
     let whole = expect(&cluster, "get whole 1").await?;
     whole.expect(0, &[r#"{"a":null,"id":"1"}"#])?;
+
+    let trial = Trial::new(&cluster, "padded.csv", "id,a\n1, N/A \n2,x\n")?;
+    trial.gives("--null N/A", json!([null, "x"])).await?;
 
     let trial = Trial::new(&cluster, "inches.csv", "id,a\n1,5\\\"\n")?;
     trial.is_refused("", &["--dialect quoted"]).await?;
@@ -263,5 +272,106 @@ async fn a_refusal_shows_only_the_start_of_a_long_cell() -> anyhow::Result<()> {
     }
     let heading = Trial::new(&cluster, "b.csv", "y".repeat(50_000))?;
     heading.is_refused("", &["there is no field id"]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn text_in_utf_8_is_not_read_in_another_encoding() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let table = "id,a\n1,Zürich\n2,Genève\n";
+    let stray = [table.as_bytes(), b"3,N\xeemes\n"].concat();
+    for content in [table.as_bytes(), &stray] {
+        let trial = Trial::new(&cluster, "a.csv", content)?;
+        let says = ["a.csv:2: \"ü\" is in UTF-8", "--accept encoding"];
+        trial.is_refused("--encoding windows-1252", &says).await?;
+    }
+    let line = "import a.csv --bucket b --kind map --key-field id";
+    let refused = cluster.run_line(line).await?;
+    refused.expect(1, &["a.csv:4: the text is not UTF-8"])?;
+    ensure!(!refused.err.contains("--encoding"), "{refused:?}");
+
+    // These two characters happen to be one in UTF-8.
+    let trial = Trial::new(&cluster, "a.csv", b"id,a\n1,\xdf\x93\n")?;
+    let options = "--encoding windows-1252 --accept encoding";
+    trial.gives(options, json!(["ß“"])).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_text_with_a_bare_line_break_is_not_cut_off() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let postgres = "--dialect postgres";
+    let table = |text: &str| format!("id\ta\n1\t{text}\n2\tend\n");
+    for (text, options) in [
+        ("up\r\\ndown", postgres),
+        ("up\r\\\ndown", postgres),
+        ("up\\\ndown", ""),
+    ] {
+        let trial = Trial::new(&cluster, "a.tsv", table(text))?;
+        trial.is_refused(options, &["a.tsv:2: ", "cut off"]).await?;
+    }
+    let trial = Trial::new(&cluster, "a.tsv", table("up\\\ndown"))?;
+    trial.gives(postgres, json!(["up\ndown", "end"])).await?;
+    let trial = Trial::new(&cluster, "joined.tsv", table("up\r"))?;
+    trial.gives("", json!(["up", "end"])).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn units_and_zones_are_read_correctly_or_refused() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let one = |cell: &str| Trial::new(&cluster, "a.csv", format!("id,a\n1,{cell}\n"));
+    for cell in ["kr.250", "2.5 MRD"] {
+        let trial = one(cell)?;
+        trial
+            .is_refused("--decimal-field a", &["no amount"])
+            .await?;
+    }
+    let trial = one("160000000000")?;
+    trial.is_refused("--time-field a=%s", &["%s%3f"]).await?;
+    for (cell, field, stored) in [
+        ("1800000000250", "a=%s%3f", "2027-01-15T08:00:00.250Z"),
+        (
+            "20270501 080001.9",
+            "a=%Y%m%d %H%M%S.%f",
+            "2027-05-01T08:00:01.900Z",
+        ),
+        ("0001-01-01 00:00:00", "a", "0001-01-01T00:00:00Z"),
+    ] {
+        let options = format!("--time-field '{field}'");
+        one(cell)?.gives(&options, json!([stored])).await?;
+    }
+    let (_, line) = trial.command("--time-field a --time-zone local");
+    let mut import = command(&cluster, &line)?;
+    let refused = import.env("TZ", "Europe/Atlantis").output().await?;
+    let said = String::from_utf8(refused.stderr)?;
+    ensure!(
+        !refused.status.success() && said.contains("TZ is Europe/Atlantis"),
+        "{said}"
+    );
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_refusal_prints_a_command_with_the_options_of_all_fields() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let table = "id;day;net;tax;paid;sex\n1;3/4/2027;1,250;2,125;t;f\n2;3/14/2027;7,5;0,4;f;m\n";
+    file(&cluster, "a.csv", table)?;
+    let line = "import a.csv --bucket b --kind map --key-field id --time-field day \
+                --decimal-field net";
+    let refused = cluster.run_line(line).await?;
+    refused.expect(1, &["field day", "field net", "\"tax\"", "\"paid\""])?;
+    let corrected = refused
+        .err
+        .split_once("\n  starling ")
+        .map(|(_, rest)| rest);
+    let corrected = corrected.and_then(|rest| rest.lines().next()?.split_once(" import "));
+    let (_, arguments) = corrected.context(refused.err.clone())?;
+    expect(&cluster, &format!("import {arguments}")).await?;
+    let found = records(&cluster, "get b 1 --records --no-key").await?;
+    let right = json!({
+        "id": "1", "day": "2027-03-04", "net": "1.250", "tax": "2.125", "paid": "true", "sex": "f"
+    });
+    ensure!(found == [right], "{found:?}");
     cluster.finish()
 }

@@ -89,7 +89,12 @@ async fn only_an_import_that_would_count_again_leaves_a_file() -> anyhow::Result
         ("values", rows, "--kind value --key-field id", true),
         ("list", list, "", true),
         ("counters", &map("counter"), "--format jsonl", true),
-        ("maxima", &map("max"), "--format jsonl", false),
+        (
+            "maxima",
+            &map("max"),
+            "--format jsonl --accept existing-keys",
+            false,
+        ),
         ("latest", rows, "--key-field id", false),
         ("new", rows, "--kind value --key-field id --replace", false),
         (
@@ -147,5 +152,89 @@ async fn records_get_the_ttl_of_the_bucket_and_exports_keep_theirs() -> anyhow::
             ensure!(left == hours, "{bucket} {key}: {ttl:?}");
         }
     }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_is_not_added_to_keys_that_exist() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let client = cluster.client().await?;
+    let says = ["has the key", "restore --missing", "--accept existing-keys"];
+    for (kind, write) in [
+        ("counter", "incr counter tea 5"),
+        ("bounded-counter", "incr bounded-counter tea 5"),
+        ("map", "incr map tea 5 --field sold"),
+        ("register", "register set register tea green"),
+    ] {
+        expect(&cluster, &format!("bucket create {kind} --kind {kind}")).await?;
+        expect(&cluster, write).await?;
+        expect(&cluster, &format!("export {kind} -o {kind}.jsonl")).await?;
+        let export = format!("export {kind}");
+        let before = expect(&cluster, &export).await?.out;
+        let import = format!("import {kind}.jsonl --bucket {kind}");
+        cluster.run_line(&import).await?.expect(1, &says)?;
+        ensure!(expect(&cluster, &export).await?.out == before, "{kind}");
+    }
+
+    // What is sold out stays so.
+    client.refresh().await?;
+    let stock = client.bucket("bounded-counter").bounded_counter("tea");
+    stock.spend(5).await?;
+    let import = "import bounded-counter.jsonl --bucket bounded-counter";
+    cluster.run_line(import).await?.expect(1, &says)?;
+
+    for line in [
+        "import counter.jsonl --bucket counter --accept existing-keys",
+        "bucket create other --kind counter",
+        "incr other coffee 1",
+        "import counter.jsonl --bucket other",
+    ] {
+        expect(&cluster, line).await?;
+    }
+    ensure!(expect(&cluster, "get counter tea").await?.out == "10\n");
+    ensure!(expect(&cluster, "get other tea").await?.out == "5\n");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_resumed_export_goes_on_past_its_own_keys() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let table = "key,sort,kind,value,expires\na,,counter,3,\nx\nb,,counter,4,\n";
+    file(&cluster, "a.csv", table)?;
+    let import = "import a.csv --bucket b --concurrency 1";
+    let stopped = format!("{import} --max-errors 1");
+    cluster.run_line(&stopped).await?.expect(1, &["limit"])?;
+    let resumed = cluster.run_line(import).await?;
+    resumed.expect(1, &["1 record written"])?;
+    ensure!(expect(&cluster, "get b a").await?.out == "3\n");
+    ensure!(expect(&cluster, "get b b").await?.out == "4\n");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn documents_get_a_ttl_only_as_a_whole() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    file(&cluster, "a.csv", "id,seat\nada,7\n")?;
+    expect(&cluster, "bucket create plain --kind map").await?;
+    expect(
+        &cluster,
+        "bucket create whole --kind map --key-expiry fixed",
+    )
+    .await?;
+    let import = "import a.csv --kind map --key-field id --ttl 1h --bucket";
+    for bucket in ["missing", "plain"] {
+        let refused = cluster.run_line(&format!("{import} {bucket}")).await?;
+        refused.expect(1, &["nothing was imported", "--key-expiry fixed"])?;
+    }
+    ensure!(
+        !expect(&cluster, "bucket list")
+            .await?
+            .out
+            .contains("missing")
+    );
+    ensure!(expect(&cluster, "keys plain").await?.out.is_empty());
+    expect(&cluster, &format!("{import} whole")).await?;
+    let whole = cluster.client().await?.bucket("whole");
+    ensure!(whole.state("ada", Kind::Map).await?.ttl().is_some());
     cluster.finish()
 }

@@ -14,6 +14,7 @@ mod real_files;
 mod records;
 mod runs;
 mod shapes;
+mod sort_keys;
 
 use std::path::PathBuf;
 

@@ -163,7 +163,7 @@ async fn a_second_import_never_gives_a_field_another_kind() -> anyhow::Result<()
         "{found}"
     );
 
-    // A client that may only write cannot check that, and still imports.
+    // A client that may only write cannot check that.
     let admin = cluster.client().await?;
     admin.grant("feed", &[Right::Write], &["a"]).await?;
     admin.enforce_access(true).await?;
@@ -176,6 +176,7 @@ async fn a_second_import_never_gives_a_field_another_kind() -> anyhow::Result<()
     file(&cluster, "more.csv", "id,tags\nbob,old\n")?;
     let line = "import more.csv --bucket a --key-field id";
     let imported = cluster.run_line_as(&feed, line).await?;
-    imported.expect(0, &["1 record written"])?;
+    imported.expect(1, &["nothing was imported", "have `read` granted"])?;
+    ensure!(expect(&cluster, "keys a").await?.out == "ada\n");
     cluster.finish()
 }

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use encoding_rs::{Encoding, UTF_8};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
@@ -22,6 +22,15 @@ pub(crate) struct TextFile {
     line: u64,
     /// The length at which lines are cut.
     max_line: usize,
+}
+
+/// How many runs of non-ASCII bytes in a file are valid UTF-8, and how many are not.
+#[derive(Debug, Default)]
+struct Utf8Share {
+    valid: u64,
+    invalid: u64,
+    /// The line and the text of the first valid run.
+    first: Option<(u64, String)>,
 }
 
 /// A line of a text file.
@@ -118,15 +127,32 @@ impl TextFile {
         let has_zeros = line == 1 && bytes.contains(&0);
         let is_whole = |text: &String| self.encoding == UTF_8 || !text.contains('\u{fffd}');
         let text = String::from_utf8(bytes).ok();
-        let text = text.filter(|text| !has_zeros && is_whole(text));
-        text.with_context(|| {
-            format!(
-                "{}:{line}: the text is not {}; nothing was imported: name its encoding, such as \
-                 --encoding windows-1252 or --encoding utf-16le, or convert the file to UTF-8",
-                self.path.display(),
-                self.encoding.name()
-            )
-        })
+        if let Some(text) = text.filter(|text| !has_zeros && is_whole(text)) {
+            return Ok(text);
+        }
+        let remedy = if self.encoding == UTF_8 && Utf8Share::of(&self.path)?.prevails() {
+            "correct the bytes here, because the file is UTF-8 elsewhere, which another encoding \
+             would garble"
+        } else {
+            "name its encoding, such as --encoding windows-1252 or --encoding utf-16le, or convert \
+             the file to UTF-8"
+        };
+        bail!(
+            "{}:{line}: the text is not {}; nothing was imported: {remedy}",
+            self.path.display(),
+            self.encoding.name()
+        )
+    }
+
+    /// Returns the first text in UTF-8, with its line, that the named encoding would garble.
+    pub(crate) fn garbled_utf8(&self) -> anyhow::Result<Option<(u64, String)>> {
+        if self.encoding == UTF_8 || !self.encoding.is_ascii_compatible() {
+            return Ok(None);
+        }
+        let share = Utf8Share::of(&self.path)?;
+        // With two bytes for a character, short words are often valid UTF-8 by chance.
+        let is_evident = self.encoding.is_single_byte() || share.prevails();
+        Ok(share.first.filter(|_| is_evident))
     }
 
     /// Reads a line up to the limit, and returns its ending.
@@ -164,6 +190,38 @@ impl TextFile {
         let path = &self.path;
         let filled = self.reader.fill_buf();
         filled.with_context(|| unreadable(path))
+    }
+}
+
+impl Utf8Share {
+    fn of(path: &Path) -> anyhow::Result<Self> {
+        let mut file = TextFile::open(path, None)?;
+        let mut share = Self::default();
+        let (mut run, mut line) = (Vec::new(), 0);
+        loop {
+            let next = file.next_byte()?;
+            if let Some((byte, at)) = next.filter(|(byte, _)| !byte.is_ascii()) {
+                run.extend((run.len() < MAX_RECORD).then_some(byte));
+                line = at;
+                continue;
+            }
+            match str::from_utf8(&run) {
+                Ok("") => {}
+                Ok(text) => {
+                    share.valid += 1;
+                    share.first.get_or_insert_with(|| (line, text.to_owned()));
+                }
+                Err(_) => share.invalid += 1,
+            }
+            run.clear();
+            if next.is_none() {
+                return Ok(share);
+            }
+        }
+    }
+
+    fn prevails(&self) -> bool {
+        self.valid > 0 && self.valid >= self.invalid
     }
 }
 

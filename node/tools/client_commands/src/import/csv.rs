@@ -42,6 +42,8 @@ pub(super) struct CsvRow {
     /// The number of its first line.
     pub(super) line: u64,
     pub(super) last_line: u64,
+    /// The ending of its last line.
+    pub(super) end: &'static str,
     /// The fields. Those of PostgreSQL still have their escapes.
     pub(super) fields: Vec<String>,
     /// Which fields were in quotes.
@@ -155,6 +157,7 @@ impl<'a> RowParser<'a> {
             row: CsvRow {
                 line,
                 last_line: line,
+                end: "",
                 quoted: Vec::new(),
                 outer_widths: [0; 2],
                 fields: Vec::new(),
@@ -198,6 +201,7 @@ impl<'a> RowParser<'a> {
         let [first_width, _] = self.row.outer_widths;
         self.row.outer_widths = [if first_width == 0 { width } else { first_width }, width];
         self.row.last_line = line.number;
+        self.row.end = line.end;
         for letter in line.text.chars() {
             self.take(letter, line.number)?;
             // An empty field takes one byte in the file, and many more in memory.

@@ -11,10 +11,9 @@ use clap::ValueEnum;
 use serde::de::IgnoredAny;
 
 use super::csv::{BACKSLASH_ESCAPES, CsvRow};
-use super::doubt::Objection;
+use super::doubt::{Doubt, Objection, option};
 use super::names::quote;
 use super::reading::ReadOptions;
-use crate::text::shell_word;
 
 /// How the cells of a table are written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -41,6 +40,12 @@ pub(super) struct DialectFinder {
     escaped_quote: Option<Objection>,
     escape: Option<Objection>,
     null: Option<Objection>,
+    quoted_mark: Option<Objection>,
+    line_break: Option<Objection>,
+    /// The line ending of the row before.
+    last_end: &'static str,
+    /// The line of the row before, if that may end in the middle of a cell.
+    open_line: Option<u64>,
     /// Whether a cell has a backslash that PostgreSQL would not have written.
     has_lone_backslash: bool,
 }
@@ -55,17 +60,17 @@ impl DialectFinder {
             escaped_quote: None,
             escape: None,
             null: None,
+            quoted_mark: None,
+            line_break: None,
+            last_end: header.end,
+            open_line: None,
             has_lone_backslash: false,
         }
     }
 
     pub(super) fn handle_row(&mut self, row: &CsvRow, options: &ReadOptions) {
-        let objection = |cause: String, remedy: &str| Objection {
-            line: Some(row.line),
-            doubt: None,
-            cause,
-            remedy: remedy.to_owned(),
-        };
+        let objection = |cause: String, remedy: &str| Objection::at(row.line, cause, remedy);
+        self.find_line_break(row);
         let has_dialect = options.dialect.is_some();
         let knows_nulls = !options.nulls.is_empty() || options.dialect == Some(Dialect::Postgres);
         if !has_dialect && self.quotes.is_none() {
@@ -73,15 +78,21 @@ impl DialectFinder {
         }
         let cells = row.fields.iter().zip(&row.quoted).zip(&self.imported);
         for ((cell, &is_quoted), &is_imported) in cells {
-            let is_mark = !is_quoted && (cell == r"\N" || cell == "NULL");
+            let is_undecided = is_quoted && is_imported && !options.null_in_quotes;
+            if is_undecided && self.quoted_mark.is_none() && options.is_mark(cell) {
+                let cause = format!("{} is in quotes, so it could be text", quote(cell));
+                let remedy = "add --null-in-quotes if it means no value";
+                self.quoted_mark = Some(Doubt::QuotedMarks.at(row.line, cause, remedy));
+            }
+            let is_mark = !is_quoted && matches!(cell.trim(), r"\N" | "NULL");
             if is_mark && is_imported && !knows_nulls && self.null.is_none() {
+                let null = option("--null", cell.trim());
                 let remedy = format!(
-                    "add --null {} if it means no value, or --null '' if it is text. For the text \
-                     format of PostgreSQL, add --dialect postgres",
-                    shell_word(cell)
+                    "add {null} if it means no value, or --null '' if it is text. For the text \
+                     format of PostgreSQL, add --dialect postgres"
                 );
-                let cause = format!("{cell} could be text, or the mark for no value");
-                self.null = Some(objection(cause, &remedy));
+                let cause = format!("{} could be text, or the mark for no value", cell.trim());
+                self.null = Some(objection(cause, &remedy).settled_by(Some(null)));
             }
             if is_mark || has_dialect || !cell.contains('\\') {
                 continue;
@@ -98,6 +109,27 @@ impl DialectFinder {
                 self.escape = Some(objection(cause, ESCAPES));
             }
         }
+    }
+
+    /// Looks for a cell that goes on in the next line without quotes, as `mysql` writes it. Its row
+    /// ends in a backslash or with another line ending, and one of the two parts lacks fields.
+    fn find_line_break(&mut self, row: &CsvRow) {
+        let last = row
+            .fields
+            .last()
+            .filter(|_| row.quoted.last() == Some(&false));
+        let backslashes = last.map_or(0, |cell| cell.len() - cell.trim_end_matches('\\').len());
+        let is_open = !row.end.is_empty() && (row.end != self.last_end || backslashes % 2 == 1);
+        let own = is_open.then_some(row.last_line);
+        if row.fields.len() < self.imported.len()
+            && let Some(line) = self.open_line.or(own)
+        {
+            let cause = "a cell seems to go on in the next line, and would be cut off".to_owned();
+            self.line_break
+                .get_or_insert_with(|| Objection::at(line, cause, LINE_BREAKS));
+        }
+        self.open_line = own;
+        self.last_end = row.end;
     }
 
     /// Returns why a quote of the row may be an ordinary character.
@@ -133,16 +165,27 @@ impl DialectFinder {
 
     pub(super) fn objections(self) -> impl Iterator<Item = Objection> {
         let escape = self.escape.filter(|_| !self.has_lone_backslash);
-        let all = [self.quotes, self.escaped_quote, escape, self.null];
+        let all = [
+            self.quotes,
+            self.escaped_quote,
+            escape,
+            self.line_break,
+            self.null,
+            self.quoted_mark,
+        ];
         all.into_iter().flatten()
     }
 }
 
-/// Whether every backslash of a cell begins an escape that PostgreSQL writes.
+/// Whether every backslash of a cell begins an escape that PostgreSQL writes, or ends the cell, as
+/// it does before a tab or a line feed of `mysql`.
 fn has_only_escapes(cell: &str) -> bool {
     let mut rest = cell.chars();
     while rest.any(|letter| letter == '\\') {
-        if !matches!(rest.next(), Some('\\' | 'b' | 'f' | 'n' | 'r' | 't' | 'v')) {
+        if !matches!(
+            rest.next(),
+            None | Some('\\' | 'b' | 'f' | 'n' | 'r' | 't' | 'v')
+        ) {
             return false;
         }
     }
@@ -185,6 +228,8 @@ fn take_number(rest: &mut Peekable<Bytes<'_>>, radix: u32, most: usize) -> Optio
 
 const QUOTES: &str = "add --dialect plain if quotes are ordinary characters, --dialect postgres \
     if backslashes also begin escapes, or --dialect quoted if quotes enclose cells";
+const LINE_BREAKS: &str = "export the table as CSV with quotes around its cells. Or, write each \
+    carriage return in a cell as \\r, and add --dialect postgres";
 const ESCAPES: &str = "add --dialect postgres if it does. If backslashes are ordinary characters, \
     add --dialect quoted, or --dialect plain if quotes are too";
 

@@ -1,12 +1,15 @@
 //! Reasons to believe that an import would lose or misread data.
 //!
 //! Nobody reads the warnings of a nightly job. So a doubt refuses the file before the first write,
-//! and names the option that settles it.
+//! and names the option that settles it. Options for which the file itself speaks are also printed
+//! as a whole command.
 
 use std::path::Path;
 
 use anyhow::ensure;
 use clap::ValueEnum;
+
+use crate::text::shell_word;
 
 /// A doubt that `--accept` can settle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -31,6 +34,15 @@ pub(super) enum Doubt {
     SkippedValues,
     /// Fields of exported records may have been counters, sets or the like. They become registers.
     Registers,
+    /// Sort keys are numbers or times, but would not scan in their order. They stay as they are.
+    SortOrder,
+    /// A part of the file looks like UTF-8. It is read in the encoding that --encoding names.
+    Encoding,
+    /// A cell has a mark of --null in quotes. It is stored as text.
+    QuotedMarks,
+    /// The bucket has keys of the export. Counters and lists are added to, values get siblings, and
+    /// registers are overwritten.
+    ExistingKeys,
 }
 
 /// A doubt about one file.
@@ -42,15 +54,32 @@ pub(super) struct Objection {
     pub(super) cause: String,
     /// What the user can do besides `--accept`.
     pub(super) remedy: String,
+    /// The options of the remedy, ready for a shell, unless the user has to choose among several.
+    pub(super) options: Option<String>,
+}
+
+impl Objection {
+    /// Creates an objection that `--accept` cannot settle.
+    pub(super) fn at(line: u64, cause: String, remedy: impl Into<String>) -> Self {
+        Self {
+            line: Some(line),
+            doubt: None,
+            cause,
+            remedy: remedy.into(),
+            options: None,
+        }
+    }
+
+    pub(super) fn settled_by(self, options: Option<String>) -> Self {
+        Self { options, ..self }
+    }
 }
 
 impl Doubt {
     pub(super) fn at(self, line: u64, cause: String, remedy: impl Into<String>) -> Objection {
         Objection {
-            line: Some(line),
             doubt: Some(self),
-            cause,
-            remedy: remedy.into(),
+            ..Objection::at(line, cause, remedy)
         }
     }
 
@@ -67,6 +96,10 @@ impl Doubt {
             Self::MixedTypes => "import them without their types",
             Self::SkippedValues => "store values that no find returns",
             Self::Registers => "store them as registers",
+            Self::SortOrder => "keep the sort keys as they are",
+            Self::Encoding => "read it in the named encoding anyway",
+            Self::QuotedMarks => "store it as text",
+            Self::ExistingKeys => "write the export on top of what the bucket has",
         };
         let value = self.to_possible_value();
         let name = value.as_ref().map_or("", |value| value.get_name());
@@ -74,14 +107,20 @@ impl Doubt {
     }
 }
 
+/// Returns an option and its value, ready for a shell.
+pub(super) fn option(name: &str, value: &str) -> String {
+    let joint = if value.starts_with('-') { '=' } else { ' ' };
+    format!("{name}{joint}{}", shell_word(value))
+}
+
 /// Fails with all objections that are not accepted, so that one correction of the command suffices.
 pub(super) fn refuse(
     file: &Path,
-    objections: Vec<Objection>,
+    mut objections: Vec<Objection>,
     accepted: &[Doubt],
 ) -> anyhow::Result<()> {
-    let is_open = |one: &Objection| one.doubt.is_none_or(|doubt| !accepted.contains(&doubt));
-    let lines = Vec::from_iter(objections.into_iter().filter(is_open).map(|one| {
+    objections.retain(|one| one.doubt.is_none_or(|doubt| !accepted.contains(&doubt)));
+    let mut lines = Vec::from_iter(objections.iter().map(|one| {
         format!(
             "{}{}: {}; nothing was imported: {}{}",
             file.display(),
@@ -91,6 +130,28 @@ pub(super) fn refuse(
             one.doubt.map(Doubt::advice).unwrap_or_default()
         )
     }));
+    lines.extend(corrected_command(&objections));
     ensure!(lines.is_empty(), lines.join("\n"));
     Ok(())
+}
+
+/// Returns the command line of this process with the options that settle the objections.
+fn corrected_command(objections: &[Objection]) -> Option<String> {
+    let options = Vec::from_iter(objections.iter().filter_map(|one| one.options.clone()));
+    let given = std::env::args_os().skip(1);
+    let mut words = Vec::from_iter(given.map(|word| shell_word(&word.to_string_lossy())));
+    // The demo imports too, with a command line of its own.
+    if options.is_empty() || !words.iter().any(|word| word == "import") {
+        return None;
+    }
+    let rest = match options.len() < objections.len() {
+        true => " settle the other causes, and",
+        false => "",
+    };
+    let end = words.iter().position(|word| word == "--");
+    words.insert(end.unwrap_or(words.len()), options.join(" "));
+    Some(format!(
+        "If these options are right,{rest} run:\n  starling {}",
+        words.join(" ")
+    ))
 }

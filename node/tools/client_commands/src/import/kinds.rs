@@ -36,15 +36,13 @@ impl KindFinder {
             if let Err(misfit) = shape.check(edit)
                 && self.misfits.len() < MAX_SHOWN
             {
-                let objection = || Objection {
-                    line: Some(line),
-                    doubt: None,
-                    cause: misfit.to_string(),
-                    remedy: format!(
+                let objection = || {
+                    let remedy = format!(
                         "correct the file or its options; `starling bucket shape {}` shows all \
                          types",
                         plan.bucket
-                    ),
+                    );
+                    Objection::at(line, misfit.to_string(), remedy)
                 };
                 self.misfits
                     .entry(edit.path.clone())
@@ -77,4 +75,5 @@ impl KindFinder {
     }
 }
 
-const MAX_SHOWN: usize = 20;
+/// The members of JSON records may be countless.
+const MAX_SHOWN: usize = 200;

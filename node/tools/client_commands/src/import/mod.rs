@@ -14,6 +14,8 @@
 //! | `plan`, `document` | from a record to a write |
 //! | `precheck`, `remarks`, `doubt` | the check before the first write |
 //! | `dialect`, `duplicates`, `notation`, `spellings`, `total` | what that check looks for |
+//! | `sort_keys` | sort keys that would be out of order, and their padding |
+//! | `existing` | the keys of an export that the bucket has |
 //! | `indexes`, `kinds` | the values that an index would skip, or that do not fit the shape |
 //! | `run`, `write` | the loop, and one write |
 //! | `windows`, `loading`, `load` | which values form loads, the loop for them, and one load |
@@ -26,6 +28,7 @@ mod document;
 mod doubt;
 mod duplicates;
 mod envelope;
+mod existing;
 mod finished;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -46,6 +49,7 @@ mod reading;
 mod record;
 mod remarks;
 mod run;
+mod sort_keys;
 mod source;
 mod spellings;
 mod table;
@@ -107,6 +111,16 @@ pub struct ImportOptions {
     /// The field that holds the sort key, which orders the records that have the same key.
     #[arg(long, value_name = "FIELD")]
     sort_field: Option<String>,
+    /// Pad the sort keys to one width, so that they scan in order: a number to this many digits,
+    /// and a time to this many decimals of a second. The field itself stays as it is.
+    #[arg(
+        long,
+        value_name = "COUNT",
+        requires = "sort_field",
+        overrides_with = "sort_digits"
+    )]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..))]
+    sort_digits: Option<u8>,
     /// The field to write: a value, amount, element, number, or on/off. Without it, a value or
     /// register gets the whole record, a counter counts the records, and a flag is switched on.
     #[arg(long, value_name = "FIELD")]
@@ -130,7 +144,7 @@ pub struct ImportOptions {
     #[arg(long, value_enum, value_name = "LEVEL")]
     durability: Option<DurabilityName>,
     /// Time to live of the imported data. If omitted, an export keeps its own times, and other
-    /// records get the default of the bucket.
+    /// records get the default of the bucket. Documents need a bucket with --key-expiry.
     #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
     ttl: Option<Duration>,
     /// Give the records no time to live, even if the bucket has a default.
@@ -212,6 +226,11 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
         import.plan.bucket_ttl = client.bucket_ttl(&bucket).await?;
         import.plan.shape = client.shape(&bucket).await?;
     }
+    ensure!(
+        !import.plan.lacks_key_expiry(),
+        "--ttl needs a bucket in which a {kind} expires as a whole; nothing was imported: first \
+         create one with `starling bucket create NAME --kind {kind} --key-expiry fixed`"
+    );
     if let Some(declared) = declared.clone() {
         let known = import.plan.shape.map(Arc::unwrap_or_clone).into_iter();
         import.plan.shape = Some(Arc::new(known.fold(declared, Shape::united)));
@@ -236,6 +255,9 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
              records again, on top of the first import",
         );
         return Ok(Exit::Done);
+    }
+    if existing.is_some() {
+        prepared.check_existing_keys(client).await?;
     }
     let summary = prepared.run(client, max_errors, output).await?;
     let printed = print(&summary, &remarks, &bucket, output);
@@ -322,7 +344,7 @@ impl ImportOptions {
                 (field, _) => KeySpec::field(field.as_deref().unwrap_or_default()),
             };
             let value = value_spec(kind, self.value_field, self.document)?;
-            (key.sorted_by(self.sort_field), value)
+            (key.sorted_by(self.sort_field, self.sort_digits), value)
         };
         if self.replace && kind != Kind::Value {
             let why = format!(
@@ -461,7 +483,7 @@ fn advice(summary: &ImportSummary) -> impl Iterator<Item = &'static str> {
         .filter_map(|(applies, advice)| applies.then_some(advice))
 }
 
-const NOT_WITH_REDIS: [&str; 30] = [
+const NOT_WITH_REDIS: [&str; 32] = [
     "shape",
     "kind",
     "format",
@@ -469,6 +491,7 @@ const NOT_WITH_REDIS: [&str; 30] = [
     "separator",
     "dialect",
     "nulls",
+    "null_in_quotes",
     "skip_footer",
     "times",
     "time_zone",
@@ -479,6 +502,7 @@ const NOT_WITH_REDIS: [&str; 30] = [
     "key_field",
     "key_template",
     "sort_field",
+    "sort_digits",
     "value_field",
     "counters",
     "sets",

@@ -61,10 +61,10 @@ fn whole_decimal(text: &str) -> Option<i64> {
 /// Parses on or off.
 pub(super) fn switch(text: &str) -> Result<bool, String> {
     match text.trim().to_ascii_lowercase().as_str() {
-        "on" | "true" | "yes" | "1" => Ok(true),
-        "off" | "false" | "no" | "0" => Ok(false),
+        "on" | "true" | "t" | "yes" | "1" => Ok(true),
+        "off" | "false" | "f" | "no" | "0" => Ok(false),
         _ => Err(format!(
-            "{} is not a flag: use on, true, yes or 1, or off, false, no or 0",
+            "{} is not a flag: use on, true, t, yes or 1, or off, false, f, no or 0",
             quote(text)
         )),
     }

@@ -1,5 +1,6 @@
 //! Turns a record into a write: its key and its edits.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use super::header::RequiredFields;
 use super::names::is_same_trimmed;
 use super::number::{switch, whole_number, whole_number_of_table};
 use super::record::Record;
+use super::sort_keys::padded;
 use super::source::ContentDigest;
 use crate::exit::UsageError;
 use crate::export::{COLUMNS, ExportRecord, parse_time};
@@ -54,10 +56,23 @@ pub struct ImportPlan {
 ///
 /// The debug output of this type and of [`ValueSpec`] is hashed into the progress file. If it
 /// changes, an interrupted import cannot be continued.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct KeySpec {
     parts: Vec<TemplatePart>,
-    sort: Option<String>,
+    pub(super) sort: Option<String>,
+    /// The width to which numbers and the fractions of times are padded in the sort key.
+    pub(super) sort_digits: Option<u8>,
+}
+
+impl fmt::Debug for KeySpec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut spec = f.debug_struct("KeySpec");
+        spec.field("parts", &self.parts).field("sort", &self.sort);
+        if let Some(digits) = &self.sort_digits {
+            spec.field("sort_digits", digits);
+        }
+        spec.finish()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,12 +102,17 @@ impl KeySpec {
         Self {
             parts: vec![TemplatePart::Field(name.to_owned())],
             sort: None,
+            sort_digits: None,
         }
     }
 
     /// Sets the field with the sort key.
-    pub(crate) fn sorted_by(self, sort: Option<String>) -> Self {
-        Self { sort, ..self }
+    pub(crate) fn sorted_by(self, sort: Option<String>, sort_digits: Option<u8>) -> Self {
+        Self {
+            sort,
+            sort_digits,
+            ..self
+        }
     }
 
     /// Parses a template with `{fields}`; `{{` and `}}` stand for braces.
@@ -121,7 +141,11 @@ impl KeySpec {
                 "it has no {field}, so all records would have the same key"
             ));
         }
-        Ok(Self { parts, sort: None })
+        Ok(Self {
+            parts,
+            sort: None,
+            sort_digits: None,
+        })
     }
 
     pub(super) fn key(&self, record: &Record) -> Result<Key, String> {
@@ -140,10 +164,13 @@ impl KeySpec {
             name => name.map(|name| record.field(name)),
         };
         if key.is_empty() {
-            Err("the key is empty".to_owned())
-        } else {
-            Ok(Key::new(key, &*sort.transpose()?.unwrap_or_default()))
+            return Err("the key is empty".to_owned());
         }
+        let sort = sort.transpose()?.unwrap_or_default();
+        Ok(match self.sort_digits {
+            Some(digits) => Key::new(key, padded(&sort, digits.into())),
+            None => Key::new(key, &*sort),
+        })
     }
 
     /// Whether the records are those of `export --records`.
@@ -245,6 +272,12 @@ impl ImportPlan {
     /// Whether the file may have keys that expire as a whole, which the bucket could not keep so.
     pub(super) fn may_lose_expiry(&self) -> bool {
         self.is_export() && !self.is_strong && self.bucket_ttl.key_expiry.is_none()
+    }
+
+    /// Whether the time to live would be refused, or would let the fields of a map expire one by
+    /// one. A later write to one field would then leave a remnant for ever.
+    pub(super) fn lacks_key_expiry(&self) -> bool {
+        self.ttl.is_some() && !self.kind.takes_ttl() && self.bucket_ttl.key_expiry.is_none()
     }
 
     /// Whether the records are the lines of an export.
@@ -450,7 +483,7 @@ mod tests {
         assert!(missing.unwrap_err().contains("arch"));
         assert!(KeySpec::template("all").is_err());
         assert!(KeySpec::template("{a}}").is_err());
-        plan.key = plan.key.sorted_by(Some("size".to_owned()));
+        plan.key = plan.key.sorted_by(Some("size".to_owned()), None);
         let key = plan.convert(&record(text)).unwrap().key;
         assert_eq!(key, Key::new("{bash:amd64}", "7"));
         assert_eq!(plan.required_fields().names, ["name", "arch", "size"]);

@@ -72,7 +72,7 @@ fn read_all(
     let mut first_error = None;
     let mut spellings = SpellingFinder::default();
     let mut misfits = MisfitFinder::new(indexes);
-    let mut remarks = RemarkFinder::new();
+    let mut remarks = RemarkFinder::new(&source.options.conversions, plan);
     let mut windows = WindowFinder::default();
     let mut unseen: Vec<&str> = plan
         .document()
@@ -123,7 +123,8 @@ fn read_all(
     let unseen = unseen.first().copied().or_else(|| records.unseen_field());
     let unseen = unseen.filter(|_| count > 0).map(str::to_owned);
     let (remarks, of_records) = remarks.finish(plan)?;
-    let mut objections = records.objections();
+    let mut objections = Vec::from_iter(wrong_encoding(source)?);
+    objections.extend(records.objections());
     objections.extend(of_records);
     objections.extend(misfits.objections());
     objections.extend(spellings.objection(source, plan)?);
@@ -157,6 +158,18 @@ fn read_all(
         },
         objections,
     ))
+}
+
+/// Objects to an `--encoding` for a file that is UTF-8, wholly or in part.
+fn wrong_encoding(source: &SourceFile) -> anyhow::Result<Option<Objection>> {
+    Ok(source.text()?.garbled_utf8()?.map(|(line, text)| {
+        let cause = format!(
+            "{} is in UTF-8, which --encoding would garble",
+            quote(&text)
+        );
+        let remedy = "remove --encoding, and correct any lines that are not UTF-8";
+        Doubt::Encoding.at(line, cause, remedy)
+    }))
 }
 
 /// Objects to repeated keys. Only their hashes were kept, so the first one is read again.

@@ -26,6 +26,9 @@ pub(super) struct ReadOptions {
     /// repeated.
     #[arg(long = "null", value_name = "MARK", allow_hyphen_values = true)]
     pub(super) nulls: Vec<String>,
+    /// The marks of --null mean no value in quotes too.
+    #[arg(long, requires = "nulls")]
+    pub(super) null_in_quotes: bool,
     /// For JSON: the member of an outer object that holds the array of records, such as 'features'.
     #[arg(long, value_name = "FIELD")]
     pub(super) records_in: Option<String>,
@@ -60,10 +63,11 @@ impl ReadOptions {
         )))
     }
 
-    /// Whether a cell without quotes stands for no value. A blank cell stays a blank cell.
-    pub(super) fn is_null(&self, cell: &str) -> bool {
+    /// Whether a cell has a mark for no value, perhaps among spaces. A blank cell stays blank.
+    pub(super) fn is_mark(&self, cell: &str) -> bool {
         let is_of_dialect = self.dialect == Some(Dialect::Postgres) && cell == r"\N";
-        is_of_dialect || (!cell.is_empty() && self.nulls.iter().any(|mark| mark == cell))
+        let is_named = |mark: &String| !mark.is_empty() && (mark == cell || mark == cell.trim());
+        is_of_dialect || self.nulls.iter().any(is_named)
     }
 
     /// Describes the options that change the contents of records. The progress file depends on this
@@ -73,6 +77,7 @@ impl ReadOptions {
         let dialect = self.dialect.filter(|dialect| *dialect != Dialect::Quoted);
         let nulls = self.nulls.iter().filter(|mark| !mark.is_empty());
         let mut parts = Vec::from_iter(nulls.map(|mark| format!("null {mark}")));
+        parts.extend(self.null_in_quotes.then(|| "nulls in quotes".to_owned()));
         parts.extend(encoding);
         parts.extend(dialect.map(|dialect| format!("{dialect:?}")));
         parts.extend(self.conversions.descriptions());

@@ -85,17 +85,20 @@ impl Record {
     }
 
     /// Replaces the value of a field, unless it is blank. Returns whether the record has the field.
+    /// If `convert` has no result, a cell stays as it is, and a member becomes null.
     pub(super) fn rewrite(
         &mut self,
         name: &str,
         json_type: JsonType,
-        convert: impl FnOnce(&str) -> Result<String, String>,
+        convert: impl FnOnce(&str) -> Option<String>,
     ) -> Result<bool, String> {
         let Some(json) = &self.text else {
             let mut cells = self.fields.iter_mut();
             let cell = cells.find(|(own, _)| names::is_same_trimmed(own, name));
-            if let Some((_, cell)) = cell.filter(|(_, cell)| !cell.trim().is_empty()) {
-                *cell = convert(cell)?;
+            if let Some((_, cell)) = cell.filter(|(_, cell)| !cell.trim().is_empty())
+                && let Some(converted) = convert(cell)
+            {
+                *cell = converted;
             }
             // The header was checked.
             return Ok(true);
@@ -108,10 +111,11 @@ impl Record {
             return Ok(true);
         }
         let text = to_text(old).map_err(|error| error.to_string())?;
-        let new = match text.filter(|text| !text.trim().is_empty()) {
+        let text = text.filter(|text| !text.trim().is_empty());
+        let new = match text.and_then(|text| convert(&text)) {
             None => "null".to_owned(),
-            Some(text) if json_type == JsonType::String => Value::from(convert(&text)?).to_string(),
-            Some(text) => convert(&text)?,
+            Some(text) if json_type == JsonType::String => Value::from(text).to_string(),
+            Some(text) => text,
         };
         // The member is a slice of the record, whose other bytes stay as they are.
         let start = old.as_ptr().addr() - json.as_ptr().addr();

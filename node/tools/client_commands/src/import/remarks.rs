@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use anyhow::Context;
 use serde_json::{Value, json};
 
+use super::conversion::Conversions;
 use super::document::{FieldTypes, TypeSummary, path_of};
-use super::doubt::{Doubt, Objection};
+use super::doubt::{Doubt, Objection, option};
 use super::duplicates::{Duplicates, Repeats};
 use super::kinds::KindFinder;
 use super::names::quote;
 use super::notation::NotationFinder;
 use super::plan::ImportPlan;
 use super::record::Record;
+use super::sort_keys::SortKeyFinder;
 use super::total::TotalFinder;
 use crate::export::ExportRecord;
 use crate::text::shell_word;
@@ -23,6 +25,7 @@ pub(super) struct RemarkFinder {
     duplicates: Duplicates,
     total: TotalFinder,
     notation: NotationFinder,
+    sort_keys: Option<SortKeyFinder>,
     kinds: KindFinder,
     object_as_key: Option<Objection>,
     /// `None` unless JSON records become documents.
@@ -46,11 +49,12 @@ pub(super) struct Remarks {
 }
 
 impl RemarkFinder {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(conversions: &Conversions, plan: &ImportPlan) -> Self {
         Self {
             duplicates: Duplicates::new(),
             total: TotalFinder::default(),
-            notation: NotationFinder::default(),
+            notation: NotationFinder::new(conversions),
+            sort_keys: SortKeyFinder::new(&plan.key, conversions),
             kinds: KindFinder::default(),
             object_as_key: None,
             types: None,
@@ -70,6 +74,9 @@ impl RemarkFinder {
     ) -> anyhow::Result<()> {
         self.counts_again |= plan.counts_again(write);
         self.kinds.handle_write(line, record, write, plan);
+        if let Some(sort_keys) = &mut self.sort_keys {
+            sort_keys.handle_key(line, &write.key);
+        }
         if plan.needs_own_key() && !write.is_sibling {
             let handled = self.duplicates.handle_key(number, &write.key);
             handled.context(NO_TEMPORARY_FILE)?;
@@ -104,6 +111,7 @@ impl RemarkFinder {
             nested_columns: columns.filter(|it| path_of(it).len() > 1).collect(),
         };
         let mixed = remarks.mixed_fields();
+        let whole = |field: &String| option("--whole-field", field);
         let mixed = (!mixed.is_empty()).then(|| Objection {
             line: None,
             doubt: Some(Doubt::MixedTypes),
@@ -113,8 +121,10 @@ impl RemarkFinder {
                 listed(mixed)
             ),
             remedy: "pass them to --whole-field, which keeps the types".to_owned(),
+            options: Some(Vec::from_iter(mixed.iter().map(whole)).join(" ")),
         });
-        let others = [self.object_as_key, self.total.objection(plan), mixed];
+        let order = self.sort_keys.and_then(SortKeyFinder::objection);
+        let others = [self.object_as_key, order, self.total.objection(plan), mixed];
         let objections = self
             .notation
             .objections()

@@ -131,7 +131,7 @@ impl Import {
             let progress = self.load_progress(in_forming(id))?;
             Ok(PreparedImport {
                 progress,
-                records: self.source.records(&self.plan.required_fields())?,
+                records: self.source.records(&self.plan.required_fields())?.strict(),
                 checked: precheck::check(&self.source, &self.plan, &indexes)?,
                 import: self,
                 finished,
@@ -194,6 +194,14 @@ impl PreparedImport {
             is_complete: true,
             ..ImportSummary::default()
         }))
+    }
+
+    /// Fails if a new import of an export would add to keys that exist.
+    pub(super) async fn check_existing_keys(&self, client: &Client) -> anyhow::Result<()> {
+        match self.progress.has_written_nothing() {
+            true => super::existing::check(client, &self.import).await,
+            false => Ok(()),
+        }
     }
 
     async fn note_generation(&mut self, client: &Client) -> anyhow::Result<()> {

@@ -8,7 +8,7 @@ use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::conversion::Converter;
@@ -56,6 +56,8 @@ pub(super) struct RecordReader {
     ahead: VecDeque<NumberedRecord>,
     footer: usize,
     converter: Converter,
+    /// Whether a value that does not fit its conversion is an error, and not only an objection.
+    is_strict: bool,
     /// Remarks about the file, for the user.
     pub(super) notes: Vec<String>,
 }
@@ -155,16 +157,25 @@ impl SourceFile {
             ahead: VecDeque::new(),
             footer: self.options.skip_footer.into(),
             converter: Converter::new(&self.options.conversions),
+            is_strict: false,
             notes,
         })
     }
 }
 
 impl RecordReader {
+    /// Prepares the reader for writing, so that no value is stored without its conversion.
+    pub(super) fn strict(self) -> Self {
+        Self {
+            is_strict: true,
+            ..self
+        }
+    }
+
     /// Returns the next record, or `None` at the end.
     ///
     /// # Errors
-    /// If the rest of the file cannot be read, or if a value does not fit its conversion.
+    /// If the rest of the file cannot be read, or if a strict reader cannot convert a value.
     pub(super) fn next(&mut self) -> anyhow::Result<Option<NumberedRecord>> {
         while self.ahead.len() <= self.footer {
             let Some(entry) = self.read()? else {
@@ -179,8 +190,14 @@ impl RecordReader {
             ..
         }) = &mut entry
         {
-            let converted = self.converter.convert(record);
+            let converted = self.converter.convert(*line, record);
             converted.map_err(|why| anyhow!("{}:{line}: {why}", self.file.display()))?;
+            ensure!(
+                !self.is_strict || self.converter.objections().next().is_none(),
+                "{}:{line}: the file has changed during the import; the records written so far are \
+                 kept: put the file back, and run the same command again",
+                self.file.display()
+            );
         }
         Ok(entry)
     }
@@ -210,15 +227,17 @@ impl RecordReader {
 
     /// Returns a field that is to be converted, but that no record has had so far.
     pub(super) fn unseen_field(&self) -> Option<&str> {
-        self.converter.unseen.first().map(String::as_str)
+        self.converter.unseen()
     }
 
     /// Returns why the rows so far may have been misread.
     pub(super) fn objections(self) -> Vec<Objection> {
-        match self.input {
+        let mut objections = match self.input {
             RecordInput::Table(table) => table.objections(),
             RecordInput::Json(_) => Vec::new(),
-        }
+        };
+        objections.extend(self.converter.objections());
+        objections
     }
 }
 

@@ -81,7 +81,7 @@ impl TableReader {
         }
         let mut nulls = Vec::new();
         for ((cell, is_quoted), name) in row.fields.iter_mut().zip(row.quoted).zip(&self.header) {
-            if !is_quoted && self.options.is_null(cell) {
+            if (!is_quoted || self.options.null_in_quotes) && self.options.is_mark(cell) {
                 cell.clear();
                 nulls.push(name.clone());
             } else if self.options.dialect == Some(Dialect::Postgres) {

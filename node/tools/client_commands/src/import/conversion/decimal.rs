@@ -14,7 +14,9 @@ pub(in crate::import) struct Amount<'a> {
 pub(in crate::import) fn parse(text: &str, mark: Option<char>) -> Result<Amount<'_>, Misfit> {
     let is_digit = |letter: char| letter.is_ascii_digit();
     let first = text.find(is_digit).ok_or(Misfit::Amount)?;
-    let start = first - usize::from(text[..first].ends_with(['.', ',']));
+    // The point of kr.100 ends an abbreviation.
+    let unit = text[..first].strip_suffix(['.', ',']);
+    let start = first - usize::from(unit.is_some_and(|it| !it.ends_with(char::is_alphabetic)));
     let end = text.rfind(is_digit).unwrap_or(first) + 1;
     let (before, after) = (&text[..start], &text[end..]);
 
@@ -48,7 +50,7 @@ pub(in crate::import) fn parse(text: &str, mark: Option<char>) -> Result<Amount<
 
 fn is_currency(unit: &str) -> bool {
     let is_symbol = |letter| matches!(letter, '$' | '£' | '¥' | '円' | '元' | '₠'..='\u{20cf}');
-    let is_code = unit.len() == 3 && unit.bytes().all(|byte| byte.is_ascii_uppercase());
+    let is_code = unit.len() == 3 && CURRENCIES.split(' ').any(|code| code == unit);
     is_code || unit.strip_prefix(is_symbol) == Some("") || ["kr", "zł", "Kč", "Ft"].contains(&unit)
 }
 
@@ -118,6 +120,16 @@ fn is_digits(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
+/// The codes of ISO 4217. Other capitals may change the amount, as in 1.5 MIO.
+const CURRENCIES: &str = "\
+    AED AFN ALL AMD ANG AOA ARS AUD AWG AZN BAM BBD BDT BGN BHD BIF BMD BND BOB BRL BSD BTN BWP \
+    BYN BZD CAD CDF CHF CLP CNY COP CRC CUP CVE CZK DJF DKK DOP DZD EGP ERN ETB EUR FJD FKP GBP \
+    GEL GHS GIP GMD GNF GTQ GYD HKD HNL HRK HTG HUF IDR ILS INR IQD IRR ISK JMD JOD JPY KES KGS \
+    KHR KMF KPW KRW KWD KYD KZT LAK LBP LKR LRD LSL LYD MAD MDL MGA MKD MMK MNT MOP MRU MUR MVR \
+    MWK MXN MYR MZN NAD NGN NIO NOK NPR NZD OMR PAB PEN PGK PHP PKR PLN PYG QAR RON RSD RUB RWF \
+    SAR SBD SCR SDG SEK SGD SHP SLE SOS SRD SSP STN SVC SYP SZL THB TJS TMT TND TOP TRY TTD TWD \
+    TZS UAH UGX USD UYU UZS VES VND VUV WST XAF XCD XCG XOF XPF YER ZAR ZMW ZWG";
+
 #[cfg(test)]
 mod tests {
     use proptest::proptest;
@@ -149,7 +161,9 @@ mod tests {
     fn doubtful_amounts_are_refused() {
         assert_eq!(parse("1,250", None), Err(Misfit::Mark));
         assert_eq!(parse("1.5", Some(',')), Err(Misfit::Amount));
-        for text in ["5%", "$5M", "5M$", "12 CR", "-5-", "1,2,3", "1-2", "n/a"] {
+        for text in [
+            "5%", "$5M", "5M$", "12 CR", "-5-", "1,2,3", "1-2", "n/a", "kr.100", "1.5 MIO",
+        ] {
             assert_eq!(parse(text, None), Err(Misfit::Amount), "{text}");
         }
     }

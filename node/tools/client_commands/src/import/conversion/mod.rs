@@ -2,23 +2,26 @@
 //! read them.
 //!
 //! A value that does not fit refuses the whole file: a format that is wrong for one record has
-//! probably misread others. Files: `time` and `decimal` parse one value.
+//! probably misread others. Files: `time` and `decimal` parse one value, and `readings` finds
+//! the format that all values of a field fit.
 //!
 //! Two currencies in one field refuse the file too, and so does a local time that occurred twice or
 //! never.
 
 pub(super) mod decimal;
+pub(super) mod readings;
 mod time;
 
-use std::collections::BTreeMap;
+use std::mem::discriminant;
 
 use clap::Args;
 use jiff::tz::TimeZone;
 
-use super::names::quote;
+use super::doubt::Objection;
+use super::names::{is_same_trimmed, is_similar, quote};
 use super::number::switch;
 use super::record::{JsonType, Record};
-use crate::text::shell_word;
+use readings::{Choice, Readings};
 use time::Zone;
 
 /// The fields to convert.
@@ -46,7 +49,7 @@ pub(super) struct Conversions {
     /// could be read in two ways, add the decimal mark, as in 'price=,'. May be repeated.
     #[arg(long = "decimal-field", value_name = "FIELD[=MARK]", value_parser = decimal_field)]
     decimals: Vec<Named<char>>,
-    /// A field with TRUE, yes, on or 1 and their opposites, to store as true or false. May be
+    /// A field with TRUE, t, yes, on or 1 and their opposites, to store as true or false. May be
     /// repeated.
     #[arg(long = "boolean-field", value_name = "FIELD")]
     booleans: Vec<String>,
@@ -62,11 +65,37 @@ struct Named<F> {
 /// Converts the records of one file.
 #[derive(Debug)]
 pub(super) struct Converter {
-    conversions: Conversions,
-    /// The first currency of each field.
-    currencies: BTreeMap<String, String>,
-    /// The fields that no record has had so far.
-    pub(super) unseen: Vec<String>,
+    fields: Vec<Field>,
+    zone: TimeZone,
+}
+
+/// A field to convert, and what its values have shown so far.
+#[derive(Debug)]
+struct Field {
+    name: String,
+    target: Target,
+    is_seen: bool,
+    /// The currency of the first amount that has one.
+    currency: Option<String>,
+    readings: Readings,
+    /// The first value with each sort of misfit.
+    misfits: Vec<Unconverted>,
+}
+
+/// What the values of a field become, and their format if the option gives one.
+#[derive(Debug)]
+enum Target {
+    Time(Option<String>),
+    Decimal(Option<char>),
+    Boolean,
+}
+
+#[derive(Debug)]
+struct Unconverted {
+    line: u64,
+    text: String,
+    is_cell: bool,
+    misfit: Misfit,
 }
 
 impl Conversions {
@@ -75,6 +104,10 @@ impl Conversions {
         let decimals = self.decimals.iter().map(|field| &field.name);
         let all = times.chain(decimals).chain(&self.booleans);
         all.map(String::as_str)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.names().any(|own| is_similar(own, name))
     }
 
     /// Describes each conversion, for the progress file.
@@ -89,55 +122,156 @@ impl Conversions {
 
 impl Converter {
     pub(super) fn new(conversions: &Conversions) -> Self {
-        Self {
-            conversions: conversions.clone(),
-            currencies: BTreeMap::new(),
-            unseen: conversions.names().map(str::to_owned).collect(),
+        let times = conversions.times.iter();
+        let times = times.map(|field| (&field.name, Target::Time(field.format.clone())));
+        let decimals = conversions.decimals.iter();
+        let decimals = decimals.map(|field| (&field.name, Target::Decimal(field.format)));
+        let booleans = conversions.booleans.iter();
+        let booleans = booleans.map(|name| (name, Target::Boolean));
+        let mut fields: Vec<Field> = Vec::new();
+        for (name, target) in times.chain(decimals).chain(booleans) {
+            // A corrected command repeats an option. A second conversion would misread the first.
+            fields.retain(|earlier| {
+                discriminant(&earlier.target) != discriminant(&target)
+                    || !is_same_trimmed(&earlier.name, name)
+            });
+            fields.push(Field {
+                name: name.clone(),
+                target,
+                is_seen: false,
+                currency: None,
+                readings: Readings::default(),
+                misfits: Vec::new(),
+            });
         }
+        let zone = conversions.time_zone.as_ref();
+        let zone = zone.map_or(TimeZone::UTC, |zone| zone.rules.clone());
+        Self { fields, zone }
     }
 
-    /// Converts the fields of a record, or returns the refusal of the file.
-    pub(super) fn convert(&mut self, record: &mut Record) -> Result<(), String> {
-        let is_table = record.json().is_none();
-        let mut rewrite = |name: &str, json_type, convert: &mut Convert<'_>| {
-            let is_found = record.rewrite(name, json_type, |text| {
-                convert(text.trim()).map_err(|misfit| misfit.refusal(name, text, is_table))
+    /// Converts the fields of a record. A value that does not fit becomes an objection, and the
+    /// record goes on to the other checks, so that one refusal has all causes.
+    pub(super) fn convert(&mut self, line: u64, record: &mut Record) -> Result<(), String> {
+        let is_cell = record.json().is_none();
+        for field in &mut self.fields {
+            let json_type = match field.target {
+                Target::Time(_) => JsonType::String,
+                Target::Decimal(_) => JsonType::Number,
+                Target::Boolean => JsonType::Boolean,
+            };
+            let name = field.name.clone();
+            let is_found = record.rewrite(&name, json_type, |text| {
+                let converted = field.convert(text.trim(), &self.zone);
+                let note = |misfit| {
+                    let sort = discriminant(&misfit);
+                    if !field
+                        .misfits
+                        .iter()
+                        .any(|it| discriminant(&it.misfit) == sort)
+                    {
+                        let text = text.to_owned();
+                        field.misfits.push(Unconverted {
+                            line,
+                            text,
+                            is_cell,
+                            misfit,
+                        });
+                    }
+                };
+                converted.map_err(note).ok()
             })?;
-            self.unseen.retain(|other| !is_found || other != name);
-            Ok::<_, String>(())
-        };
-        let zone = self.conversions.time_zone.as_ref();
-        let zone = zone.map_or(TimeZone::UTC, |zone| zone.rules.clone());
-        for Named { name, format } in &self.conversions.times {
-            rewrite(name, JsonType::String, &mut |text| {
-                time::to_rfc_3339(text, format.as_deref(), &zone)
-            })?;
+            field.is_seen |= is_found;
         }
-        for Named { name, format } in &self.conversions.decimals {
-            rewrite(name, JsonType::Number, &mut |text| {
-                let amount = decimal::parse(text, *format)?;
+        Ok(())
+    }
+
+    /// Returns a field that no record has had so far.
+    pub(super) fn unseen(&self) -> Option<&str> {
+        let field = self.fields.iter().find(|field| !field.is_seen)?;
+        Some(&field.name)
+    }
+
+    pub(super) fn objections(&self) -> impl Iterator<Item = Objection> {
+        let fields = self.fields.iter();
+        fields.flat_map(|field| field.misfits.iter().map(|value| field.objection(value)))
+    }
+}
+
+impl Field {
+    fn convert(&mut self, text: &str, zone: &TimeZone) -> Result<String, Misfit> {
+        match &self.target {
+            Target::Time(format) => {
+                self.readings.note(Choice::DayOrMonth, text);
+                time::to_rfc_3339(text, format.as_deref(), zone)
+            }
+            Target::Decimal(mark) => {
+                self.readings.note(Choice::Mark, text);
+                let amount = decimal::parse(text, *mark)?;
                 if let Some(currency) = amount.currency {
-                    let first = self.currencies.entry(name.clone());
-                    let first = first.or_insert_with(|| currency.to_owned());
+                    let first = self.currency.get_or_insert_with(|| currency.to_owned());
                     if first != currency {
                         return Err(Misfit::Currency(first.clone()));
                     }
                 }
                 // A counter would refuse 1.000 as ambiguous.
                 Ok(amount.plain.trim_end_matches(".000").to_owned())
-            })?;
+            }
+            Target::Boolean => match switch(text) {
+                Ok(is_on) => Ok(is_on.to_string()),
+                Err(_) => Err(Misfit::Boolean),
+            },
         }
-        for name in &self.conversions.booleans {
-            rewrite(name, JsonType::Boolean, &mut |text| {
-                let is_on = switch(text).map_err(|_other| Misfit::Boolean)?;
-                Ok(is_on.to_string())
-            })?;
+    }
+
+    fn objection(&self, value: &Unconverted) -> Objection {
+        let (name, text) = (&self.name, value.text.trim());
+        let is_digit = |letter: char| letter.is_ascii_digit();
+        let (cause, remedy) = match &value.misfit {
+            Misfit::Time => (
+                "is no time, or needs another format".to_owned(),
+                match text.chars().all(is_digit) {
+                    true => "give the format after an equals sign: %s for seconds since 1970, \
+                             %s%3f for milliseconds, or one such as %Y%m%d"
+                        .to_owned(),
+                    false => format!("give the format, such as {}", Choice::DayOrMonth.both(name)),
+                },
+            ),
+            Misfit::LocalTime => (
+                "occurred twice or never, because the clocks were changed".to_owned(),
+                "write its offset after it, or give --time-zone an offset".to_owned(),
+            ),
+            Misfit::Amount => (
+                "is no amount, or has another decimal mark".to_owned(),
+                "correct the value or --decimal-field".to_owned(),
+            ),
+            Misfit::Mark => (
+                "could have three decimals, or count thousands".to_owned(),
+                format!("give the decimal mark, as {}", Choice::Mark.both(name)),
+            ),
+            Misfit::Currency(first) => (
+                format!("follows amounts in {first}, and a decimal has no currency"),
+                "move the currencies to a field of their own".to_owned(),
+            ),
+            Misfit::Boolean => (
+                "is no boolean".to_owned(),
+                "write true, t, yes, on or 1, or false, f, no, off or 0".to_owned(),
+            ),
+        };
+        let choice = match (&value.misfit, &self.target) {
+            (Misfit::Time, _) => Some(Choice::DayOrMonth),
+            (Misfit::Mark, _) | (Misfit::Amount, Target::Decimal(Some(_))) => Some(Choice::Mark),
+            _ => None,
+        };
+        let choice = choice.filter(|choice| choice.fits(text).contains(&true));
+        let options = choice.and_then(|choice| self.readings.option(choice, name));
+        let mut remedy = options.as_ref().map_or(remedy, |it| format!("add {it}"));
+        if value.is_cell && !text.contains(is_digit) {
+            remedy += ". If the cell means no value, name it with --null";
         }
-        Ok(())
+        let cause = format!("{} in the field {name} {cause}", quote(&value.text));
+        Objection::at(value.line, cause, remedy).settled_by(options)
     }
 }
-
-type Convert<'a> = dyn FnMut(&str) -> Result<String, Misfit> + 'a;
 
 /// Why a value cannot be converted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -151,52 +285,6 @@ pub(super) enum Misfit {
     /// The field had this other currency before.
     Currency(String),
     Boolean,
-}
-
-impl Misfit {
-    fn refusal(&self, name: &str, text: &str, is_table: bool) -> String {
-        let with = |format: &str| shell_word(&format!("{name}={format}"));
-        let (cause, remedy) = match self {
-            Self::Time => (
-                "is no time, or needs another format".to_owned(),
-                format!(
-                    "give the format, such as --time-field {} or {}",
-                    with("%m/%d/%Y"),
-                    with("%d/%m/%Y")
-                ),
-            ),
-            Self::LocalTime => (
-                "occurred twice or never, because the clocks were changed".to_owned(),
-                "write its offset after it, or give --time-zone an offset".to_owned(),
-            ),
-            Self::Amount => (
-                "is no amount, or has another decimal mark".to_owned(),
-                "correct the value or --decimal-field".to_owned(),
-            ),
-            Self::Mark => (
-                "could have three decimals, or count thousands".to_owned(),
-                format!(
-                    "give the decimal mark, as --decimal-field {} or {}",
-                    with("."),
-                    with(",")
-                ),
-            ),
-            Self::Currency(first) => (
-                format!("follows amounts in {first}, and a decimal has no currency"),
-                "move the currencies to a field of their own".to_owned(),
-            ),
-            Self::Boolean => (
-                "is no boolean".to_owned(),
-                "write true, yes, on or 1, or false, no, off or 0".to_owned(),
-            ),
-        };
-        let null = match is_table && !text.contains(|letter: char| letter.is_ascii_digit()) {
-            true => ". If the cell means no value, name it with --null",
-            false => "",
-        };
-        let text = quote(text);
-        format!("{text} in the field {name} {cause}; nothing was imported: {remedy}{null}")
-    }
 }
 
 fn time_field(text: &str) -> Result<Named<String>, &'static str> {

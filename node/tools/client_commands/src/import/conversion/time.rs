@@ -64,10 +64,11 @@ pub(super) fn to_rfc_3339(
     let Some(local) = time.map(|time| date.to_datetime(time)) else {
         return Ok(date.to_string());
     };
-    let offset = match (offset, zone.to_ambiguous_timestamp(local).offset()) {
-        (Some(offset), _) | (None, AmbiguousOffset::Unambiguous { offset }) => offset,
-        (None, _) => return Err(Misfit::LocalTime),
+    let of_zone = || match zone.to_ambiguous_timestamp(local).offset() {
+        AmbiguousOffset::Unambiguous { offset } => Some(offset),
+        _ => None,
     };
+    let offset = offset.or_else(of_zone).ok_or(Misfit::LocalTime)?;
     // A `Timestamp` ends before 9999-12-31, which many tables use for "never".
     let utc = local.checked_sub(SignedDuration::from_secs(offset.seconds().into()));
     let utc = utc.map_err(|_other| Misfit::Time)?;
