@@ -101,7 +101,7 @@ impl Server {
         let stop = async {
             tokio::select! {
                 () = stop => {}
-                () = gateway.monitor.run(&gateway.client) => {}
+                () = Box::pin(gateway.monitor.run(&gateway.client)) => {}
                 never = probe => match never {},
             }
         };
