@@ -123,7 +123,6 @@ const NEVER_SAY: &[(&str, &str)] = &[
     ("doubles", "duplicates"),
     ("flock", "cluster"),
     ("lent", "missing causes"),
-    ("patch", "delta"),
     ("reconcile", "join"),
     ("shelf", "hint store"),
     ("shelves", "hint stores"),

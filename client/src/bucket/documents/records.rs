@@ -1,5 +1,5 @@
-//! Writes records of plain JSON, for programs in other languages. Like a closure, such a write reads
-//! its documents, and starts again if one of them has changed.
+//! Writes records of plain JSON, for programs in other languages. Like a closure, such a write
+//! reads its documents, and starts again if one of them has changed.
 
 use std::fmt;
 use std::sync::Arc;

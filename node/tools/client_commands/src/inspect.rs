@@ -116,8 +116,8 @@ fn print_replica(index: usize, replica: &ReplicaState, output: Output) -> anyhow
     for row in rows.iter().take(MAX_ROWS) {
         print_row(row, output)?;
     }
-    if let Some(more) = rows.len().checked_sub(MAX_ROWS).filter(|more| *more > 0) {
-        output.line(format_args!("   and {more} more rows (--json shows all)"))?;
+    if rows.len() > MAX_ROWS {
+        output.line("   and more: --json shows up to 1,000 rows")?;
     }
     let clock = if clock.is_empty() {
         "empty".to_owned()

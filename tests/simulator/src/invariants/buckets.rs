@@ -1,7 +1,7 @@
 //! A change of a bucket is decided once: an acknowledged creation is never displaced, and an
 //! acknowledged default stays until a later change of the same default, whatever else was changed
-//! at the same moment. A shape includes every acknowledged declaration. That holds unless nodes have
-//! lost their votes.
+//! at the same moment. A shape includes every acknowledged declaration. That holds unless nodes
+//! have lost their votes.
 
 use std::mem::discriminant;
 

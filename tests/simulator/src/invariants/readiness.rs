@@ -3,7 +3,7 @@
 //! node reports a possible loss in a run that has lost no node's data.
 
 use super::Observation;
-use crate::sim::features::Feature;
+use crate::sim::Feature;
 use crate::sim::ledger::Ledger;
 use protocol::health::codes;
 

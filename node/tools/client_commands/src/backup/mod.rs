@@ -81,8 +81,8 @@ pub enum RepositoryCommand {
     ///
     /// Incomplete backups displace no complete one, and a backup stays while a kept backup names it
     /// as being restored. A restore that has not finished keeps its backup for 30 days, unless its
-    /// credentials were read-only. The command first reads the newest backup and the newest complete one,
-    /// and deletes nothing if either is damaged.
+    /// credentials were read-only. The command first reads the newest backup and the newest
+    /// complete one, and deletes nothing if either is damaged.
     ///
     /// The command can run during a backup. In S3 it needs permission to delete objects. `backup
     /// create` works without that permission, and under Object Lock.

@@ -53,7 +53,7 @@ impl RepositoryOptions {
         let own = tempfile::tempfile_in(&path).and_then(|probe| probe.metadata());
         let own = own.map_or_else(|_| geteuid().as_raw(), |probe| probe.uid());
         let owner_of = |path: &Path| Some(std::fs::metadata(path).ok()?.uid());
-        // The top of a mounted volume is root's, whoever uses it.
+        // The top of a mounted volume belongs to root, even if another user writes there.
         let of_top = owner_of(&path).filter(|&owner| owner != 0);
         let mut owners = of_top.into_iter().chain(owner_of(&path.join("backups")));
         let Some(owner) = owners.find(|&owner| owner != own) else {

@@ -1,5 +1,5 @@
-//! Finds the keys that a command without `--sort` leaves out. Whoever names only a partition key,
-//! such as a customer, easily takes it for all keys under it.
+//! Finds the keys that a command without `--sort` leaves out. A partition key, such as a
+//! customer, is easily taken for all keys under it.
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 

@@ -420,8 +420,8 @@ pub(super) fn is_reused(error: &Error) -> bool {
 }
 
 const NEEDS_READ: &str = "without a read, a field that is stored as another kind would get a \
-    second field of its name; nothing was imported: have `read` granted, or give the bucket a shape \
-    with every field of the file";
+    second field of its name; nothing was imported: have `read` granted, or give the bucket a \
+    shape with every field of the file";
 /// Three copies of a smaller document still fit into one read.
 const LARGE_DOCUMENT: usize = 1 << 20;
 /// How often a document is sent again after a conflict with another writer or an earlier attempt.
