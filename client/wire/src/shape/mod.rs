@@ -18,7 +18,7 @@ pub use json::BadShape;
 /// The shape of a document, or of one of its fields. It is parsed from JSON, and displayed as JSON:
 ///
 /// ```json
-/// {"name": "text", "age": ["integer", 0, 255], "emails": ["set", "text"], "cart": {"*": "counter"}}
+/// {"name": "text", "age": ["integer", 0, 255], "tags": ["set", "text"], "cart": {"*": "counter"}}
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

@@ -34,7 +34,11 @@ fn any_shape() -> impl Strategy<Value = Shape> {
 
 proptest! {
     #[test]
-    fn the_order_of_declarations_is_irrelevant(a in any_shape(), b in any_shape(), c in any_shape()) {
+    fn the_order_of_declarations_is_irrelevant(
+        a in any_shape(),
+        b in any_shape(),
+        c in any_shape(),
+    ) {
         let unite = |a: &Shape, b: &Shape| a.clone().united(b.clone());
         assert_eq!(unite(&a, &a), a);
         assert_eq!(unite(&a, &b), unite(&b, &a));

@@ -164,8 +164,9 @@ impl Problem {
                 some_of(owners)
             ),
             Self::PossibleLoss(vnodes) => format!(
-                "acknowledged writes may be lost: {vnodes} vnodes have lost data, and fewer than \
-                 half of their owners were intact; they now serve everything that any owner had"
+                "acknowledged writes may be lost: {} lost data while fewer than half of the owners \
+                 were intact; everything that any owner had is served again",
+                count_vnodes(*vnodes, "has", "have")
             ),
             Self::Lagging => "this node does not keep up, so clients use other owners".to_owned(),
             Self::SweepWaits(owners) => format!(
@@ -192,8 +193,9 @@ impl Problem {
                 some_of(peers)
             ),
             Self::CatchingUp { vnodes, all } => format!(
-                "{vnodes} of {all} vnodes are catching up with the other owners; they accept \
-                 writes, but do not count for reads yet"
+                "{vnodes} of {all} vnodes {} catching up with the other owners; such a vnode \
+                 accepts writes, but does not count for reads yet",
+                if *vnodes == 1 { "is" } else { "are" }
             ),
             Self::CertificateExpired { what, .. } | Self::CertificateEnds { what, .. } => {
                 what.clone()
@@ -209,17 +211,19 @@ impl Problem {
             } => long_event_log(owner, *percent, *cut_vnodes),
             Self::IdSpaceFills { absent, percent } => id_space_fills(absent.as_deref(), *percent),
             Self::RecoversVotes(vnodes) => format!(
-                "{vnodes} vnodes do not vote on strong keys until they have their data and have \
-                 heard all other owners; watches and backups may wait too, but other requests do \
-                 not"
+                "{} not vote on strong keys until the data is here and all other owners have \
+                 answered; watches and backups may wait too, but other requests do not",
+                count_vnodes(*vnodes, "does", "do")
             ),
             Self::LacksVoters(vnodes) => format!(
-                "{vnodes} vnodes refuse strong keys and conditional writes, because most of their \
-                 owners have lost data or were restored: acknowledged writes may be missing"
+                "{} strong keys and conditional writes, because most of the owners have lost data \
+                 or were restored: acknowledged writes may be missing",
+                count_vnodes(*vnodes, "refuses", "refuse")
             ),
             Self::Damaged(vnodes) => format!(
-                "{vnodes} vnodes are damaged and out of use; each is refilled from the other \
-                 owners once they have everything that it held"
+                "{} damaged and out of use; such a vnode is refilled from the other owners once \
+                 they have everything that it held",
+                count_vnodes(*vnodes, "is", "are")
             ),
         }
     }
@@ -365,6 +369,14 @@ impl From<&Problem> for wire::Reason {
     }
 }
 
+/// Returns a number of vnodes, followed by the form of a verb that agrees with the number.
+fn count_vnodes(count: u64, singular: &str, plural: &str) -> String {
+    match count {
+        1 => format!("1 vnode {singular}"),
+        _ => format!("{count} vnodes {plural}"),
+    }
+}
+
 fn some_of(names: &[String]) -> String {
     match names {
         [first, second, others @ ..] if others.len() > 1 => {
@@ -410,8 +422,8 @@ fn long_event_log(owner: &str, percent: u64, cut_vnodes: u64) -> String {
         ),
         _ => format!(
             "the event log has reached its limit, because {owner} lacks writes; writes still \
-             succeed, but {owner} has to copy {cut_vnodes} vnodes whole, and a write that was \
-             retried there can count twice"
+             succeed, but {owner} has to copy {cut_vnodes} of the vnodes whole, and a write that \
+             was retried there can count twice"
         ),
     }
 }

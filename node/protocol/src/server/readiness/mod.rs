@@ -207,7 +207,8 @@ impl fmt::Display for Readiness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let vnodes = self.vnodes;
         let catching_up = self.catching_up;
-        let ready = format!("ready: {vnodes} vnodes, {catching_up} of them catching up");
+        let noun = if vnodes == 1 { "vnode" } else { "vnodes" };
+        let ready = format!("ready: {vnodes} {noun}, {catching_up} of them catching up");
         let problems = self.problems.iter().map(Problem::to_string);
         if self.is_ready {
             let lines: Vec<String> = std::iter::once(ready).chain(problems).collect();

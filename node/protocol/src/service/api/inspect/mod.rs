@@ -150,7 +150,9 @@ impl Findings {
 
     fn verdict(&self, cluster: &ClusterView) -> String {
         let mut findings = Vec::new();
-        if self.are_equal() {
+        if self.owners - self.absent.len() == 1 {
+            findings.push("there is no other replica to compare with".to_owned());
+        } else if self.are_equal() {
             findings.push(format!("all {} replicas are equal", self.owners));
         } else if self.agree() {
             findings.push("the replicas that answered are equal".to_owned());
