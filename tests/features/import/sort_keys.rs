@@ -42,6 +42,25 @@ async fn numbers_of_several_widths_are_padded_or_refused() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dates_and_hours_that_do_not_sort_as_text_are_converted_or_refused() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let import = table(&cluster, "days", &["14.03.2027", "02.04.2027"])?;
+    let says = ["--time-field at", "--accept sort-order"];
+    cluster.run_line(&import).await?.expect(1, &says)?;
+    expect(&cluster, &format!("{import} --time-field at")).await?;
+    let days = scanned(&cluster, "days").await?;
+    ensure!(days[0].starts_with("2027-03-14"), "{days:?}");
+
+    let import = table(&cluster, "hours", &["9:05", "10:00"])?;
+    cluster
+        .run_line(&import)
+        .await?
+        .expect(1, &["two digits"])?;
+    expect(&cluster, &table(&cluster, "even", &["09:05", "10:00"])?).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn times_with_fractions_get_one_width_or_are_refused() -> anyhow::Result<()> {
     let cluster = cluster(1).await?;
     let times = ["2027-05-01T08:00:00.000Z", "2027-05-01T08:00:00.125Z"];

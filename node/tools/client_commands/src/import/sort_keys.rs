@@ -33,6 +33,7 @@ enum Disorder {
     Fraction,
     Sign,
     Zone,
+    Notation,
 }
 
 /// A sort key whose order depends on the number of its digits.
@@ -45,6 +46,10 @@ enum Form<'a> {
         seconds: &'a str,
         fraction: &'a str,
         zone: &'a str,
+    },
+    /// A date that ends with its year, or a time of day.
+    Local {
+        sorts_as_text: bool,
     },
 }
 
@@ -60,7 +65,7 @@ pub(super) fn padded(sort: &str, digits: usize) -> String {
             fraction,
             zone,
         }) => format!("{seconds}.{fraction:0<digits$}{zone}"),
-        Some(Form::Number { .. }) | None => sort.to_owned(),
+        Some(Form::Number { .. } | Form::Local { .. }) | None => sort.to_owned(),
     }
 }
 
@@ -89,6 +94,7 @@ impl SortKeyFinder {
         let (width, zone) = match form {
             Form::Number { whole, .. } => (whole.len(), ""),
             Form::Time { fraction, zone, .. } => (fraction.len(), zone),
+            Form::Local { .. } => (0, ""),
         };
         self.widest = self.widest.max(width);
         let first = self.first.get_or_insert_with(|| (width, zone.to_owned()));
@@ -100,7 +106,8 @@ impl SortKeyFinder {
             Form::Time { .. } if zone != first.1 => Disorder::Zone,
             // The sign of an offset sorts before the point and the digits, but Z after them.
             Form::Time { .. } if zone == "Z" && (is_other_width || may_vary) => Disorder::Fraction,
-            Form::Number { .. } | Form::Time { .. } => return,
+            Form::Local { sorts_as_text } if !sorts_as_text => Disorder::Notation,
+            Form::Number { .. } | Form::Time { .. } | Form::Local { .. } => return,
         };
         self.stray
             .get_or_insert_with(|| (line, sort.to_string(), disorder));
@@ -124,15 +131,22 @@ impl SortKeyFinder {
                 Some(option("--time-field", &self.field)),
             ),
             Disorder::Sign => ("it is negative", None),
+            Disorder::Notation => ("this notation does not sort by time", None),
         };
         let cause = format!(
             "the sort key {} would be out of order in scans and ranges, because sort keys are \
              compared as text and {why}",
             quote(&sort)
         );
-        let remedy = match &options {
-            Some(options) => format!("add {options}, and let applications write keys in that form"),
-            None => "add a constant to all numbers, so that none is negative".to_owned(),
+        let remedy = match (&options, disorder) {
+            (Some(options), _) => {
+                format!("add {options}, and let applications write keys in that form")
+            }
+            (None, Disorder::Notation) => format!(
+                "convert dates with {}, and write hours with two digits",
+                option("--time-field", &self.field)
+            ),
+            (None, _) => "add a constant to all numbers, so that none is negative".to_owned(),
         };
         let objection = Doubt::SortOrder.at(line, cause, remedy);
         Some(objection.settled_by(options))
@@ -158,6 +172,16 @@ impl<'a> Form<'a> {
                 zone,
             };
             return (zone.is_empty() || crate::zone::offset(zone).is_some()).then_some(time);
+        }
+        // The number of digits in each of the first groups, and the sign behind the first group.
+        let widths = Vec::from_iter(sort.split(|it| !is_digit(it)).take(3).map(str::len));
+        let sorts_as_text = match (&widths[..], sort.chars().find(|&it| !is_digit(it))) {
+            ([1 | 2, 1 | 2, 4], Some('.' | '/' | '-')) => Some(false),
+            ([hour @ (1 | 2), 2, ..], Some(':')) => Some(*hour == 2),
+            _ => None,
+        };
+        if let Some(sorts_as_text) = sorts_as_text {
+            return Some(Self::Local { sorts_as_text });
         }
         let unsigned = sort.strip_prefix('-').unwrap_or(sort);
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
