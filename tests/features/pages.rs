@@ -44,8 +44,8 @@ async fn every_listing_has_a_counter_that_has_come_back_to_zero() -> anyhow::Res
     let stock = client.create_bucket("stock").kind(Kind::BoundedCounter);
     stock.await?;
     for bucket in ["likes", "stock"] {
-        for change in ["incr", "decr"] {
-            let line = format!("{change} {bucket} shop 2 --sort sold-out");
+        for change in [2, -2] {
+            let line = format!("incr {bucket} shop {change} --sort sold-out");
             cluster.run_line(&line).await?.expect(0, &[])?;
         }
         for listing in ["scan {} shop", "keys {}", "export {}"] {

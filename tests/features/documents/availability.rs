@@ -55,8 +55,12 @@ async fn conditions_go_on_while_one_owner_hangs_is_down_or_has_a_new_disk() -> a
     cluster.node(1).start()?;
     cluster.node(1).wait_alive().await?;
     revise(&cluster.client().await?, "orders", 5).await?;
-    // A node that is ready votes again, so the next one may go.
-    cluster.wait_ready().await?;
+    // A node is ready before it votes again, so the next one may go only after this.
+    until("all nodes vote", async || {
+        let status = cluster.run_line("status --nodes").await.ok()?;
+        status.expect(0, &[]).ok()
+    })
+    .await?;
     cluster.node(2).kill()?;
     revise(&client, "orders", 6).await?;
     cluster.finish()
