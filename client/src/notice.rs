@@ -146,8 +146,9 @@ impl fmt::Display for Notice {
             Self::ShapeConflict { bucket, fields } => write!(
                 f,
                 "another declaration gives these fields of bucket {bucket} other types, so the \
-                 gateway and the commands do not check them: {}. Once all programs agree, run \
-                 `starling bucket shape {bucket} --remove`, and start one again",
+                 gateway and the commands no longer check them, and records show them as if the \
+                 bucket had no shape: {}. Once all programs agree, set the right shape with \
+                 `starling bucket shape {bucket} --replace FILE`",
                 fields.join(", ")
             ),
             Self::ShapeSkipped { bucket, reason } => write!(

@@ -58,7 +58,7 @@ impl EditList {
     pub(super) fn count(&mut self, from: i64, to: i64) -> Result<(), Mismatch> {
         let amount = to
             .checked_sub(from)
-            .ok_or_else(|| Mismatch::new("the counter has changed by more than an `i64`"))?;
+            .ok_or_else(|| Mismatch::new("one write cannot change a counter by 2^63 or more"))?;
         self.push(Kind::Counter, Mutation::Increment(amount));
         Ok(())
     }

@@ -106,8 +106,9 @@ impl Restore<'_> {
                 {
                     return Err(Error::Refused(format!(
                         "bucket {} belongs to an unfinished restore in {count} parts; nothing was \
-                         written: run its remaining parts with the same --backup and options, or \
-                         give it up with --forget-parts --missing instead of --part",
+                         written: run its remaining parts with the --backup and options that \
+                         `starling status` names, or give it up with --forget-parts --missing \
+                         instead of --part",
                         target.name
                     )));
                 }

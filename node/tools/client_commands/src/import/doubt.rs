@@ -103,7 +103,7 @@ impl Doubt {
         };
         let value = self.to_possible_value();
         let name = value.as_ref().map_or("", |value| value.get_name());
-        format!(". To {purpose}, add --accept {name}")
+        format!("; or, to {purpose}, add --accept {name}")
     }
 }
 

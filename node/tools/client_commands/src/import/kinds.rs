@@ -37,11 +37,7 @@ impl KindFinder {
                 && self.misfits.len() < MAX_SHOWN
             {
                 let objection = || {
-                    let remedy = format!(
-                        "correct the file or its options; `starling bucket shape {}` shows all \
-                         types",
-                        plan.bucket
-                    );
+                    let remedy = "correct the file, its options, or the shape";
                     Objection::at(line, misfit.to_string(), remedy)
                 };
                 self.misfits

@@ -44,6 +44,8 @@ pub(super) struct Remarks {
     /// Whether only the stored document can tell the kind of some field.
     pub(super) has_untyped_field: bool,
     types: Option<TypeSummary>,
+    /// Whether the records have their keys only in `_key`, as an export writes them.
+    is_of_export: bool,
     /// The columns that become fields of nested maps.
     nested_columns: Vec<String>,
 }
@@ -108,6 +110,7 @@ impl RemarkFinder {
             counts_again: self.counts_again,
             has_untyped_field: self.kinds.has_untyped_field,
             types: self.types.as_ref().map(FieldTypes::summary),
+            is_of_export: plan.key.is_of_export(),
             nested_columns: columns.filter(|it| path_of(it).len() > 1).collect(),
         };
         let mixed = remarks.mixed_fields();
@@ -171,12 +174,8 @@ impl Remarks {
     fn export_options(&self) -> Option<Vec<&str>> {
         let fields = self.types.as_ref()?.json_fields.iter();
         let fields = fields.flat_map(|field| ["--json-field", field]);
-        Some(
-            ["--records", "--no-key"]
-                .into_iter()
-                .chain(fields)
-                .collect(),
-        )
+        let key = (!self.is_of_export).then_some("--no-key");
+        Some(["--records"].into_iter().chain(key).chain(fields).collect())
     }
 
     fn mixed_fields(&self) -> &[String] {
