@@ -287,12 +287,11 @@ impl Control {
         }
     }
 
-    /// Gossip sets no timer without peers, but each review also measures the limited buckets.
+    /// Gossip sets no timer without peers, but each review also measures the limited buckets, and
+    /// looks for unfinished restores.
     pub(super) fn lone_review_timeout(&self) -> Option<Time> {
         let is_alone = self.other_members().next().is_none();
-        let mut buckets = self.state().filter(|_| is_alone)?.buckets.iter();
-        let has_limits = buckets.any(|bucket| bucket.life.defaults.max_size.is_some());
-        has_limits.then_some(self.peers.review_at)
+        (is_alone && self.state().is_some()).then_some(self.peers.review_at)
     }
 
     pub(super) fn handle_gossip_timeout(&mut self, now: Moment) {
