@@ -169,6 +169,7 @@ pub fn metric_groups() -> Vec<(&'static str, String)> {
         size: 0,
         max_size: 1,
     }]);
+    metrics.show_unfinished_restores(vec!["carts".to_owned()]);
     let groups = metrics.groups().into_iter();
     groups
         .chain([("The process", process::metrics())])

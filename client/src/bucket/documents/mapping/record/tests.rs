@@ -90,13 +90,13 @@ fn a_patch_sets_what_it_names_and_keeps_the_rest() {
     let mut expected = shown(&scooter());
     let changes = json!({
         "name": null, "state": {"Rented": {"cents": 9}}, "rides": 7, "tags": [3], "fastest": 10,
-        "notes": ["a", "c"], "is_new": false, "reported": {"a": {"c": 3}, "z": null},
+        "notes": ["b", "a", "c"], "is_new": false, "reported": {"a": {"c": 3}, "z": null},
         "position": {"visits": null}, "by_hour": {"8": 1}
     });
     let changed = json!({
         "name": "", "state": {"Rented": {"rider": "Jörg", "cents": 9}}, "rides": 7, "tags": [3],
-        "fastest": 10, "notes": ["a", "c"], "is_new": false, "reported": {"a": {"b": 2, "c": 3}},
-        "position": {"district": "Mitte", "visits": 0}, "by_hour": {"7": 2, "8": 1}
+        "fastest": 10, "notes": ["b", "a", "c"], "is_new": false, "by_hour": {"7": 2, "8": 1},
+        "reported": {"a": {"b": 2, "c": 3}}, "position": {"district": "Mitte", "visits": 0}
     });
     (expected.as_object_mut().unwrap()).extend(changed.as_object().unwrap().clone());
     let once = patched(scooter(), &changes);
