@@ -535,8 +535,6 @@ pub enum Mutant {
     KeyedNoChangeUnrecorded,
     /// A condition fails because of a second copy of a write that its caller has read.
     SecondCopyIsChange,
-    /// A vnode that a ring change brings to a node reports a possible loss, as if it had lost data.
-    ReceiverReportsLoss,
 }
 
 impl Mutant {

@@ -119,7 +119,6 @@ searches! {
     Node(ReserveIgnored) disk_space 62 [FullDisks],
     Node(SizesUnpublished) size_limits 0 [SizeLimits],
     Node(ReadyWhileBehind) readiness 9 [RollingRestarts],
-    Node(ReceiverReportsLoss) readiness 0 [RingChanges MachineCrashes -Wipes -OldDisks],
     Ring(NewestOwnersOnly) convergence 286 [RingChanges],
     Ring(ForgottenWhileRead) durability 2512 [RingChanges],
     Ring(UninvolvedIgnored) convergence 3 [RingChanges],

@@ -210,7 +210,6 @@ impl CatchUp {
 
     /// Returns true if the data that the vnode lacks may include its copies of acknowledged writes.
     fn has_lost_own_copy(&self) -> bool {
-        mutant!(ReceiverReportsLoss => return self.has_lost_data);
         self.has_lost_data && !self.regions.excludes_this_node
     }
 
@@ -289,7 +288,7 @@ fn mark_all(source: &dyn Source, marker: Marker) -> Result<WriteBatch, SourceErr
 
 #[cfg(test)]
 mod tests {
-    use super::{CatchUp, Progress};
+    use super::{CatchUp, OwnersByRegion, Progress};
     use crate::base::keys::catch_up_key;
     use crate::base::storage::empty::EmptyStore;
     use crate::base::storage::{Source, Stage, Table};
@@ -324,5 +323,23 @@ mod tests {
     fn a_catch_up_that_a_restart_has_interrupted_goes_on() {
         assert!(CatchUp::new(false, true).is_under_way());
         assert!(!CatchUp::new(false, false).is_under_way());
+    }
+
+    #[test]
+    fn a_vnode_that_is_being_received_reports_no_loss() {
+        for is_received in [false, true] {
+            let mut catch_up = CatchUp::recover(false, true, None);
+            catch_up.set_regions(OwnersByRegion {
+                local: vec![NodeId(1), NodeId(2), NodeId(3)],
+                distant: Vec::new(),
+                excludes_this_node: is_received,
+            });
+            // The third owner is replaced, and the second was catching up when it sent its clock.
+            catch_up.record(NodeId(1), Progress::Intact);
+            catch_up.record(NodeId(2), Progress::Merged);
+            catch_up.end_if_done([NodeId(1), NodeId(2)].into_iter());
+            assert!(!catch_up.is_under_way());
+            assert_eq!(catch_up.may_have_lost_writes(), !is_received);
+        }
     }
 }
