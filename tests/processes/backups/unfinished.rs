@@ -119,23 +119,24 @@ async fn status_is_degraded_during_a_restore_and_names_it_to_those_who_may_know(
         everywhere(|| admin.grant(client, &[Right::Monitor], &[])).await?;
     }
     everywhere(|| admin.enforce_access(true)).await?;
+    let timer = cluster.certificates().client("timer")?;
+    let shop = cluster.certificates().client("shop")?;
     let monitor = cluster.certificates().client("monitor")?;
     let monitor_gets = async |code| {
         let status = cluster.run_line_as(&monitor, "status").await.ok()?;
         (status.code == code).then_some(())
     };
     until("a monitor sees the restore", || monitor_gets(2)).await?;
-    for (client, line, code, is_told) in [
-        ("timer", "backup create r", 0, true),
-        ("shop", "status", 2, true),
-        ("monitor", "status", 2, false),
+    for (files, line, code, is_told) in [
+        (&timer, "backup create r", 0, true),
+        (&shop, "status", 2, true),
+        (&monitor, "status", 2, false),
     ] {
-        let files = cluster.certificates().client(client)?;
-        let output = cluster.run_line_as(&files, line).await?;
+        let output = cluster.run_line_as(files, line).await?;
         output.expect(code, &[])?;
         let text = format!("{output:?}");
         let names = [text.contains(&good), text.contains("orders")];
-        ensure!(names == [is_told; 2], "{client}: {text}");
+        ensure!(names == [is_told; 2], "{line}: {text}");
     }
 
     let next = format!("--backup {good} --part 4/4");
