@@ -74,7 +74,9 @@ impl World {
         let mut world = Self { cluster, names };
         world.cluster.advance(5);
         // These nodes had started like new disks.
-        world.all().for_each(|node| world.cluster.restart(node));
+        for node in world.all() {
+            world.cluster.acknowledge_loss(node);
+        }
         world.cluster.advance(5);
         world
     }
