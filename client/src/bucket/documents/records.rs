@@ -42,7 +42,7 @@ pub struct RecordItem {
 
 type RecordCondition = dyn Fn(&Context) -> bool + Send + Sync;
 
-/// What becomes of a document.
+/// The change that a write of records makes to one document.
 #[derive(Debug)]
 pub enum RecordChange {
     /// The document becomes exactly this JSON object.

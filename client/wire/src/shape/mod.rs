@@ -41,7 +41,7 @@ pub enum Shape {
     Alias(String),
 }
 
-/// What the reader of a register, an element, an item or the name of an entry needs.
+/// The type of a register, a set's element, a list's item, or the name of a map's entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ValueType {

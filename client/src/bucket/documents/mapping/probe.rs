@@ -37,19 +37,19 @@ pub(super) struct Probe {
     pub(super) problem: Option<&'static str>,
     /// The merging type of the field at `path`.
     pub(super) kind: Option<Kind>,
-    /// What that field, or its element or item, has asked for first.
+    /// The first request to the deserializer by the field at `path`, or by its element or item.
     pub(super) asked: Option<Asked>,
     /// Equal for the names that derived code reads as one field or variant.
     pub(super) name_id: Option<u64>,
     pub(super) is_unit_variant: bool,
 }
 
-/// What a type wants to read. All but a value are forks.
+/// A type's request to the deserializer. Every request but that for a value is a fork.
 pub(super) enum Asked {
     Value(ValueType),
     Enum(Names),
     Struct(Names),
-    /// Its branches are [`ENTRIES`] and [`NAMES`].
+    /// A map, whose branches are [`ENTRIES`] and [`NAMES`].
     Map,
 }
 

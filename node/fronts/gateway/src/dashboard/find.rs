@@ -225,7 +225,7 @@ fn beginning(value: &[u8]) -> Markup {
     html! { (name(&value[..end])) @if end < value.len() { mark { "…" } } }
 }
 
-/// What refusals call the options of a find, and what the form calls them.
+/// Each option of a find as a refusal names it, with its name in the search form.
 const FORM_WORDS: [(&str, &str); 5] = [
     ("`--as-text` (`as_text` in a program)", "“Digits as text”"),
     ("`within`", "“Within partition key”"),

@@ -42,7 +42,8 @@ pub(crate) struct CatchUp {
     regions: OwnersByRegion,
 }
 
-/// What the store remembers of a catch-up. Releases up to 0.7.0 take the last two for the first.
+/// The stored state of a catch-up. Releases up to 0.7.0 read the two markers with a possible loss
+/// as `CatchingUp`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Marker {
     CatchingUp,

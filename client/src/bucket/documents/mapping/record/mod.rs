@@ -30,7 +30,7 @@ type States = [(Kind, FieldState)];
 #[derive(Clone, Copy)]
 struct Place<'a> {
     shape: &'a Shape,
-    /// What a reader sees there.
+    /// The stored states that a reader sees at this field.
     shown: &'a States,
     depth: usize,
 }
