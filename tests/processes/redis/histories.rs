@@ -1,8 +1,10 @@
 //! Many connections at two fronts work on one key, which must be linearizable.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Mutex;
+use std::time::Duration;
 
 use anyhow::ensure;
 use futures_util::future::try_join_all;
@@ -10,49 +12,107 @@ use todc_utils::linearizability::WGLChecker;
 use todc_utils::linearizability::history::{Action, History};
 use todc_utils::specifications::Specification;
 
-use super::{Connection, Front, start};
+use super::{Connection, Front};
+use starling_tests::cluster::{Cluster, Options, STALLING_DISK};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_key_is_linearizable_at_two_fronts() -> anyhow::Result<()> {
-    let (cluster, first) = start(3).await?;
-    let second = Front::start(&cluster).await?;
-    let mut connections = Vec::new();
-    for front in [&first, &second].repeat(3) {
-        connections.push(front.connect().await?);
-    }
+    let cluster = start_nodes().await?;
+    let (_fronts, mut connections) = connect_to_two_fronts(&cluster).await?;
     for (round, mix) in MIXES.repeat(8).into_iter().enumerate() {
         let prefix = if round % 5 == 2 { "lock:" } else { "" };
         let key = format!("{prefix}{round}");
-        let actions = Mutex::default();
-        let sessions = connections.iter_mut().enumerate();
-        try_join_all(sessions.map(|(id, connection)| work(id, connection, &key, mix, &actions)))
-            .await?;
-        let actions = actions.into_inner().unwrap();
-        let history = History::from_actions(actions.clone());
-        ensure!(
-            WGLChecker::<Redis>::is_linearizable(history),
-            "{key}: {actions:?}"
-        );
+        check_round(&mut connections, &key, mix, &Mutex::default()).await?;
     }
     cluster.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_key_is_linearizable_while_all_disks_stall() -> anyhow::Result<()> {
+    let mut cluster = start_nodes().await?;
+    cluster.preload(STALLING_DISK).await?;
+    let (_fronts, mut connections) = connect_to_two_fronts(&cluster).await?;
+    let flags = ["n1", "n2", "n3"].map(|it| cluster.directory().join(format!("{it}.syncs-stall")));
+    let actions = Mutex::<Actions>::default();
+    let stall = async {
+        while actions.lock().unwrap().len() < 40 {
+            tokio::task::yield_now().await;
+        }
+        flags.iter().try_for_each(|flag| fs::write(flag, ""))?;
+        tokio::time::sleep(STALL).await;
+        anyhow::Ok(flags.iter().try_for_each(fs::remove_file)?)
+    };
+    let mix = ["WINDOW", "WINDOW", "SET", "DEL", "GET", "WATCHED INCR"];
+    tokio::try_join!(check_round(&mut connections, "key", &mix, &actions), stall)?;
+    cluster.finish()
+}
+
+/// Longer than a front lets a command wait behind others.
+const STALL: Duration = Duration::from_secs(11);
+
+async fn start_nodes() -> anyhow::Result<Cluster> {
+    Cluster::start(Options {
+        nodes: 3,
+        ..Options::default()
+    })
+    .await
+}
+
+async fn connect_to_two_fronts(cluster: &Cluster) -> anyhow::Result<([Front; 2], Vec<Connection>)> {
+    let fronts = [Front::start(cluster).await?, Front::start(cluster).await?];
+    let connections = fronts.iter().cycle().take(6).map(Front::connect);
+    let connections = try_join_all(connections).await?;
+    Ok((fronts, connections))
+}
+
+/// Sends random commands of a mix on all connections at once, and checks their replies.
+async fn check_round(
+    connections: &mut [Connection],
+    key: &str,
+    mix: &[&'static str],
+    actions: &Mutex<Actions>,
+) -> anyhow::Result<()> {
+    let sessions = connections.iter_mut().enumerate();
+    try_join_all(sessions.map(|(id, connection)| work(id, connection, key, mix, actions))).await?;
+    let actions = actions.lock().unwrap().clone();
+    let errors = actions.iter().filter_map(|(_, action)| match action {
+        Action::Response(step) => step.reply.starts_with('-').then_some(&step.reply),
+        Action::Call(_) => None,
+    });
+    let errors = BTreeSet::from_iter(errors);
+    ensure!(
+        WGLChecker::<Redis>::is_linearizable(History::from_actions(actions.clone())),
+        "{key} is not linearizable, with the errors {errors:?}: {actions:?}"
+    );
+    Ok(())
+}
+
 #[test]
 fn the_checker_refuses_a_value_that_was_taken_twice() {
-    for (name, reply) in [("GETDEL", "7"), ("WATCHED INCR", "[:8]")] {
-        let steps = [("SET", "+OK"), (name, reply), (name, reply)];
-        let actions = steps.into_iter().flat_map(|(name, reply)| {
-            let step = Step {
-                name,
-                value: 7,
-                seen: "7".to_owned(),
-                reply: reply.to_owned(),
-            };
-            [(0, Action::Call(step.clone())), (0, Action::Response(step))]
-        });
-        let history = History::from_actions(actions.collect());
-        assert!(!WGLChecker::<Redis>::is_linearizable(history));
+    for taking in [("GETDEL", "7"), ("WATCHED INCR", "[:8]")] {
+        assert!(!is_linearizable(&[("SET", "+OK"), taking, taking]));
     }
+}
+
+#[test]
+fn the_checker_refuses_any_effect_of_a_command_that_was_put_off() {
+    let put_off = ("SET", "-TRYAGAIN nothing was written");
+    assert!(is_linearizable(&[put_off, ("GET", "nil")]));
+    assert!(!is_linearizable(&[put_off, ("GET", "7")]));
+}
+
+/// Checks the commands and replies of one connection, whose every value is 7.
+fn is_linearizable(steps: &[(&'static str, &str)]) -> bool {
+    let actions = steps.iter().flat_map(|&(name, reply)| {
+        let step = Step {
+            name,
+            value: 7,
+            seen: "7".to_owned(),
+            reply: reply.to_owned(),
+        };
+        [(0, Action::Call(step.clone())), (0, Action::Response(step))]
+    });
+    WGLChecker::<Redis>::is_linearizable(History::from_actions(actions.collect()))
 }
 
 async fn work(
@@ -69,8 +129,7 @@ async fn work(
         let value = (id * 100 + number) * 1_000;
         let mut seen = String::new();
         if name.starts_with("WATCHED") {
-            connection.expect(&format!("WATCH {key}"), "+OK").await?;
-            seen = connection.ask(&format!("GET {key}")).await?;
+            seen = watch_and_get(connection, key).await?;
             connection.expect("MULTI", "+OK").await?;
             let change = match name {
                 "WATCHED SET" => format!("SET {key} {value}"),
@@ -103,6 +162,24 @@ async fn work(
         actions.lock().unwrap().push((id, Action::Response(step)));
     }
     Ok(())
+}
+
+async fn watch_and_get(connection: &mut Connection, key: &str) -> anyhow::Result<String> {
+    loop {
+        let watched = connection.ask(&format!("WATCH {key}")).await?;
+        let seen = connection.ask(&format!("GET {key}")).await?;
+        if !is_put_off(&watched) && !is_put_off(&seen) {
+            ensure!(watched == "+OK", "WATCH {key}: {watched}");
+            return Ok(seen);
+        }
+        connection.expect("UNWATCH", "+OK").await?;
+    }
+}
+
+/// Returns true for a reply that promises that the command had no effect. Any command may get one
+/// while the disks stall, as they can on a busy machine.
+fn is_put_off(reply: &str) -> bool {
+    reply.starts_with('-') && reply.contains("TRYAGAIN")
 }
 
 #[derive(Debug, Clone)]
@@ -146,6 +223,7 @@ fn run(step: &Step, key: Key) -> (String, Key) {
     let shown = key.map_or("nil".to_owned(), |(number, _)| number.to_string());
     let assigned = Some((step.value, step.name == "WINDOW"));
     match (step.name, key) {
+        _ if is_put_off(&step.reply) => (step.reply.clone(), key),
         // A watch also notices a write of the same value.
         ("WATCHED SET" | "WATCHED INCR", _) if step.reply == "*-1" || step.seen != shown => {
             ("*-1".to_owned(), key)
