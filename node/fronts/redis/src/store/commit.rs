@@ -321,7 +321,8 @@ const WIDEST_SPREAD: u32 = 4;
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 const WAITED: &str = "TRYAGAIN the command has waited for 10 seconds behind others; nothing was \
                       written: see `starling status`";
-const CONTENDED: &str = "TRYAGAIN other fronts have changed the key first, and 5 seconds have passed; \
-                         nothing was written: if the key is not busy, see `starling status`";
+const CONTENDED: &str = "TRYAGAIN other fronts have changed the key first, and 5 seconds have \
+                         passed; nothing was written: if the key is not busy, see \
+                         `starling status`";
 const FOREIGN: &str =
     "another program has written this strong key: remove it with `starling delete`";
