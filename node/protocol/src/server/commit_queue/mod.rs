@@ -27,11 +27,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::base::cost::Cost;
-use crate::base::messages::{PeerReply, PeerRequest};
+use crate::base::messages::{Change, PeerReply, PeerRequest, Question};
 use crate::node::batch::Input;
 use crate::server::Queued;
 use common::time::Time;
-use ring::Token;
+use ring::{Token, VnodeId};
 
 /// The inputs that wait for the committer.
 #[derive(Debug)]
@@ -191,7 +191,12 @@ impl CommitQueue {
         match input {
             // The events that a write waits for are probably among the copies.
             Input::Hold { .. } if !self.lanes[Lane::Copies as usize].is_empty() => Lane::Copies,
-            // Strong keys and votes keep their order.
+            // Ahead of that copy, the vote would pull its events once more.
+            Input::Request {
+                request: PeerRequest::Intent(vnode, call),
+                ..
+            } if self.has_copy_needed_by(*vnode, &call.question) => Lane::Copies,
+            // Strong keys and all other votes keep their order.
             Input::Strong { .. }
             | Input::Request {
                 request: PeerRequest::Strong(..) | PeerRequest::Intent(..),
@@ -208,6 +213,20 @@ impl CommitQueue {
             Input::Request { request, .. } if request.as_replicate().is_some() => Lane::Copies,
             _ => Lane::Expensive,
         }
+    }
+
+    /// Returns whether the lane of copies holds events without which a vnode cannot vote.
+    fn has_copy_needed_by(&self, vnode: VnodeId, question: &Question) -> bool {
+        let Question::Vote(intent) = question else {
+            return false;
+        };
+        let is_needed = |change: &Change| intent.needs.contains(change.event.dot);
+        let waiting = self.lanes[Lane::Copies as usize].iter();
+        let mut copies = waiting.filter_map(|entry| match &entry.input {
+            Input::Request { request, .. } => request.as_replicate(),
+            _ => None,
+        });
+        copies.any(|copy| copy.vnode == vnode && copy.changes.iter().any(is_needed))
     }
 
     fn follows_expensive_write(&self, input: &Input) -> bool {

@@ -4,15 +4,24 @@ use std::iter;
 use std::time::Duration;
 
 use super::{CHEAP_WORK, CommitQueue, Input, Queued};
+use crate::base::event::Event;
+use crate::base::messages::{Change, Intent, IntentCall, PeerRequest, Question, Replicate};
 use crate::keys::KeyPrefix;
 use crate::vnode::{Action, Command};
 use common::time::Time;
-use crdt::{Context, OpId};
-use ring::{BucketId, PartitionId, ReplicaCount, Token, VnodeId};
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::{Actor, Context, Dot, Hlc, OpId, Row};
+use ring::{BucketId, NodeId, PartitionId, ReplicaCount, Token, VnodeId};
 use wire::Durability;
 
 /// Stands for a setting among the tickets.
 const SETTING: u64 = u64::MAX;
+const VNODE: VnodeId = VnodeId {
+    n: ReplicaCount::DEFAULT,
+    partition: PartitionId(0),
+};
+const ACTOR: Actor = Actor { node: 1, nonce: 1 };
 
 fn write(ticket: u64, token: u64, keys: usize) -> Queued {
     let prefix = KeyPrefix::new(3, Token(token), BucketId(1), b"k", b"");
@@ -24,10 +33,7 @@ fn write(ticket: u64, token: u64, keys: usize) -> Queued {
     command.targets = vec![command.targets[0].clone(); keys];
     Queued::small(Input::Write {
         ticket,
-        vnode: VnodeId {
-            n: ReplicaCount::DEFAULT,
-            partition: PartitionId(0),
-        },
+        vnode: VNODE,
         command,
         durability: Durability::Wal,
         stands_in: false,
@@ -35,9 +41,53 @@ fn write(ticket: u64, token: u64, keys: usize) -> Queued {
     })
 }
 
+fn request(call: u64, request: PeerRequest) -> Queued {
+    Queued::small(Input::Request {
+        from: NodeId(1),
+        call,
+        request,
+        until: Time::NEVER,
+    })
+}
+
+/// Returns the copy of a write with the events 1 to 100.
+fn large_copy(call: u64) -> Queued {
+    let change = |counter: u64| Change {
+        event: Event {
+            dot: Dot::new(ACTOR, counter),
+            row: KeyPrefix::new(3, Token(1), BucketId(1), b"k", b"")
+                .row(Leaf::Element, &counter.to_be_bytes()),
+            first: 1,
+            last: 100,
+            hlc: Hlc::at(0),
+            operation: None,
+            covers: DotSet::default(),
+        },
+        delta: Row::default(),
+    };
+    let replicate = Replicate {
+        vnode: VNODE,
+        durability: Durability::Wal,
+        changes: (1..=100).map(change).collect(),
+        archives: Vec::new(),
+        finished: None,
+        is_compact: true,
+    };
+    request(call, PeerRequest::Replicate(replicate))
+}
+
+fn vote(call: u64, needed: u64) -> Queued {
+    let question = Question::Vote(Intent {
+        needs: DotSet::from_iter([Dot::new(ACTOR, needed)]),
+        ..Intent::default()
+    });
+    let asked = Box::new(IntentCall { view: 0, question });
+    request(call, PeerRequest::Intent(VNODE, asked))
+}
+
 fn commit(queue: &mut CommitQueue) -> Vec<u64> {
     let ticket = |input| match input {
-        Input::Write { ticket, .. } => ticket,
+        Input::Write { ticket, .. } | Input::Request { call: ticket, .. } => ticket,
         _ => SETTING,
     };
     queue
@@ -82,6 +132,13 @@ fn a_flood_of_small_writes_leaves_batches_a_commit_in_each_round() {
         assert_eq!(round[0], [ticket]);
         assert!(round[1..].iter().all(|cheap| cheap.len() == CHEAP_WORK));
     }
+}
+
+#[test]
+fn a_vote_overtakes_only_the_copies_that_it_does_not_need() {
+    let copies = || (1..=4).map(large_copy);
+    assert_eq!(order(copies().chain([vote(5, 100)])), [1, 2, 3, 4, 5]);
+    assert_eq!(order(copies().chain([vote(5, 101)])), [1, 2, 5, 3, 4]);
 }
 
 #[test]
