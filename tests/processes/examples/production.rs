@@ -118,7 +118,7 @@ async fn the_way_to_production_and_back_from_a_loss_works_as_printed() -> anyhow
     Ok(())
 }
 
-/// Returns what the reader types after the loss of the cluster.
+/// Returns the manual's commands for recovering a lost cluster, as one script.
 fn recovery(production: &Page) -> anyhow::Result<String> {
     let start = production.block("2. Start the nodes", "sh")?;
     let page = Page::read("docs/backup.md")?;

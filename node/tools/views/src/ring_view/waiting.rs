@@ -48,7 +48,7 @@ pub async fn wait_for_change(client: &Client, patience: Duration) -> anyhow::Res
     }
 }
 
-/// Returns what the ring waits for.
+/// Returns the condition that holds up the current change of the ring.
 pub fn waiting(view: &RingView<'_>) -> anyhow::Result<Waiting> {
     let ring = &view.ring;
     let stage = |node: NodeId| view.node(node).map_or(0, |node| node.stage);

@@ -82,7 +82,7 @@ struct Field {
     misfits: Vec<Unconverted>,
 }
 
-/// What the values of a field become, and their format if the option gives one.
+/// The type to which a field's values are converted, with the input format if an option names one.
 #[derive(Debug)]
 enum Target {
     Time(Option<String>),

@@ -86,7 +86,7 @@ pub(super) fn to_rfc_3339(
     Ok(stored)
 }
 
-/// What a text says about a moment.
+/// The parts of a timestamp as the imported text has them, which may lack the time or the offset.
 struct Written {
     date: Date,
     time: Option<Time>,
