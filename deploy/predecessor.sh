@@ -20,7 +20,7 @@ cache="${XDG_CACHE_HOME:-${HOME:?HOME is not set}/.cache}/starling"
 binary="$cache/predecessor-${commit:0:12}/starling"
 if ! [ -x "$binary" ]; then
     mkdir -p "$cache"
-    work=$(mktemp -d "$cache/build.predecessor.XXXXXX")
+    work=$(mktemp -d "$cache/predecessor.partial.XXXXXX")
     trap 'rm -rf "$work"' EXIT
     git archive "$commit" | tar --extract --directory "$work"
     # Tells cargo where RocksDB and libclang are.
