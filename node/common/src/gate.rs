@@ -29,7 +29,7 @@ impl Gate {
     pub const OLDEST: u8 = 9;
     /// The newest format of this version.
     pub const SUPPORTED: u8 = 10;
-    /// The format from which the owners choose conditional writes, and no longer take turns.
+    /// The format from which the owners choose conditional writes, and no longer need consents.
     pub const INTENTS: u8 = 10;
     /// The format from which the changes of one write are sent and logged without repeating what
     /// they share.

@@ -525,9 +525,9 @@ pub enum Mutant {
     NonVoterCountsInOldList,
     /// An owner with a full disk does not vote for an earlier term's intent that adds data.
     FullOwnerRefusesInheritance,
-    /// A node that has just switched to intents claims a term without taking the turn.
-    LastTurnSkipped,
-    /// A node that chooses intents gives its consent like one that still takes turns.
+    /// A node that has just switched to intents claims a term without asking for consents.
+    LastConsentSkipped,
+    /// A node that chooses intents gives its consent like one that still needs consents.
     ConsentHidesSwitch,
     /// The refusal of a conditional write leaves no record.
     ConditionRefusalUnrecorded,

@@ -126,7 +126,7 @@ const FAILED: &[(World, u64)] = &[
     (World::Large, 976),
     // A clear with an old context spared a duplicate beyond its first rows.
     (World::Duplicates, 209_671_953_391_509),
-    // A full node refused a delete that had waited for its turn.
+    // A full node refused a delete that had waited for consents.
     (World::Large, 207_310_037_254_163),
     // A vnode caught up in the same batch as a poll.
     (World::Large, 9_800_832),

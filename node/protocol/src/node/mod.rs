@@ -9,7 +9,7 @@
 //! | [`rights_queue`] | refused spends that wait for rights from other owners |
 //! | [`strong`] | votes, takeovers, recovery and purge of strong keys |
 //! | [`intents`] | conditional writes, which a majority chooses before they are applied |
-//! | [`turns`] | which owner applies conditional writes, until an upgrade from 0.7.0 is finished |
+//! | [`consents`] | which owner applies conditional writes, until `upgrade finish` |
 //! | [`votes`] | the views and quorums that strong keys and intents share |
 //! | [`watches`] | polls that wait or are confirmed; copying journals |
 //! | [`vnode_manager`] | owns this layer's state and lends fields to each part |
@@ -19,6 +19,7 @@
 //! a vnode also scrubs less (`replication/pace.rs`).
 
 pub mod batch;
+pub(crate) mod consents;
 pub(crate) mod intents;
 pub mod lifecycle;
 pub mod repair;
@@ -26,7 +27,6 @@ pub(crate) mod replication;
 pub(crate) mod rights_queue;
 pub mod shards;
 pub mod strong;
-pub(crate) mod turns;
 pub mod vnode_manager;
 pub(crate) mod votes;
 pub mod watches;

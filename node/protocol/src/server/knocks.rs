@@ -26,13 +26,13 @@ impl<C: Client, P> Server<C, P> {
         Handled::Task
     }
 
-    /// Knocks at the first owner if a write that needs the turn has probably left that owner. The
+    /// Knocks at the first owner if an exclusive write has probably left that owner. The
     /// knock then runs while the write's clock query waits for the same owner, and not afterwards.
     pub(super) fn knock_for_retry(&mut self, operation: &ClientOperation) {
         mutant!(KnockFollowsClockQuery => return);
         if let ClientOperation::Write(write) = operation
             && write.command.age_ms > 0
-            && write.command.needs_turn()
+            && write.command.is_exclusive()
             && let Some(first) = self.coordinator.other_first_owner(operation)
         {
             self.knock(first);

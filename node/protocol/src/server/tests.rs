@@ -336,7 +336,7 @@ fn clients_that_ask_at_once_share_one_knock() {
 }
 
 #[test]
-fn a_retry_that_needs_the_turn_knocks_at_the_first_owner_beside_its_clock_query() {
+fn the_retry_of_an_exclusive_write_knocks_at_the_first_owner_beside_its_clock_query() {
     // Returns how many of these writes knock. This node is the first owner of some of their keys.
     let knocks = |age_ms, has_condition| {
         let knocking = (0..30).filter(|&key| {

@@ -64,7 +64,7 @@ impl<C: Client, P> Server<C, P> {
             } => {
                 let is_claim = matches!(&request, PeerRequest::Intent(_, call)
                     if matches!(call.question, crate::base::messages::Question::Claim(_)));
-                if is_claim || matches!(request, PeerRequest::Turn(_)) {
+                if is_claim || matches!(request, PeerRequest::Consent(_)) {
                     self.knock(to);
                 }
                 self.call_replicas(now, [(to, Caller::Replica(tag))], request, until);

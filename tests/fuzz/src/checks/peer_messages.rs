@@ -14,9 +14,10 @@ use crdt::kinds::{Leaf, hll};
 use crdt::{Clock, Context, OpId};
 use protocol::messages::codec::{decode, decode_reply, encode};
 use protocol::messages::{
-    Absorb, Again, CompareKeys, CopyJournal, Cursor, EntryRange, Examine, Fingerprint, Grant,
-    GroupReply, Kept, KeyGroup, KeyedRow, PageLimit, PeerReply, PeerRequest, Pull, PullKey, Range,
-    ReadRows, Refusal, Relay, Replicate, Selection, StrongCall, StrongCommand, Sync, Turn, Vote,
+    Absorb, Again, CompareKeys, ConsentRequest, CopyJournal, Cursor, EntryRange, Examine,
+    Fingerprint, Grant, GroupReply, Kept, KeyGroup, KeyedRow, PageLimit, PeerReply, PeerRequest,
+    Pull, PullKey, Range, ReadRows, Refusal, Relay, Replicate, Selection, StrongCall,
+    StrongCommand, Sync, Vote,
 };
 use protocol::storage::{Source, Table, decode_keyed};
 use protocol::vnode::{Action, Command, Sending};
@@ -80,8 +81,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
     }
     let [first, second, _] = voters.nodes();
     let vnode = voters.vnode();
-    let turn = PeerRequest::Turn(Turn { vnode, number: 1 });
-    for request in [PeerRequest::Survey(vnode), turn] {
+    let consent = PeerRequest::Consent(ConsentRequest { vnode, number: 1 });
+    for request in [PeerRequest::Survey(vnode), consent] {
         replies.extend(voters.ask(first, second, request.clone()));
         requests.push(request);
     }
@@ -90,8 +91,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
         replies.extend(chooser.ask(first, second, request.clone()));
         requests.push(request);
     }
-    let turn = PeerRequest::Turn(Turn { vnode, number: 1 });
-    replies.extend(chooser.ask(first, second, turn));
+    let request = PeerRequest::Consent(ConsentRequest { vnode, number: 1 });
+    replies.extend(chooser.ask(first, second, request));
     assert_complete(&requests, &replies);
     let seeds = requests
         .iter()
@@ -119,7 +120,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerRequest::Examine(_)
             | PeerRequest::Strong(..)
             | PeerRequest::Survey(_)
-            | PeerRequest::Turn(_)
+            | PeerRequest::Consent(_)
             | PeerRequest::Intent(..)
             | PeerRequest::Journal(_)
             | PeerRequest::Relay(_)

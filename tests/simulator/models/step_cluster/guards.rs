@@ -41,7 +41,8 @@ fn a_coordinator_fetches_what_the_read_saw_before_it_refuses() {
     let quorums = [(1, false), (2, true), (2, false)];
     let run = |(w, sloppy), condition| {
         let mut map = Map::new();
-        // The coordinator takes the turn first, because a later consent would bring the events.
+        // The coordinator collects the consents first, because a later consent would bring the
+        // events.
         assert_eq!(map.write(1, count_if("paid")), Err(FailureKind::NotCurrent));
         map.cluster.cut(NodeId(3));
         map.write_with(3, assign("paid"), |write| write.w = Some(1))

@@ -4,6 +4,7 @@
 mod backups;
 mod cap;
 mod catching_up;
+mod consents;
 mod damage;
 mod dropped_buckets;
 mod duplicates;
@@ -34,7 +35,6 @@ mod ring_changes;
 mod sessions;
 mod small_buckets;
 mod syncs;
-mod turns;
 mod wall_clocks;
 mod watches;
 

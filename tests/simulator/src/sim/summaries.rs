@@ -79,7 +79,7 @@ impl fmt::Display for RequestSummary<'_> {
                     question => write!(f, "{question:?}"),
                 }
             }
-            PeerRequest::Turn(turn) => write!(f, "{turn:?}"),
+            PeerRequest::Consent(request) => write!(f, "{request:?}"),
             PeerRequest::Journal(copy) => write!(f, "{copy:?}"),
             PeerRequest::Examine(examine) => {
                 let ranges = examine.bounds.len().saturating_sub(1);

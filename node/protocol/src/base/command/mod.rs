@@ -265,7 +265,7 @@ impl Command {
 
     /// Returns true if only one owner at a time may apply such commands: those with a condition,
     /// those that return their result, and deletes of maps, whose updates require that they exist.
-    pub(crate) fn needs_turn(&self) -> bool {
+    pub(crate) fn is_exclusive(&self) -> bool {
         let deletes_map = |target: &Target| {
             matches!(&target.edits[..], [FieldEdit { path, action: Action::Clear(None) }]
                 if path.names().is_empty())
@@ -281,7 +281,7 @@ impl Command {
     pub(crate) fn needs_intent(&self) -> bool {
         let mut edits = self.targets.iter().flat_map(|target| &target.edits);
         self.has_majority
-            && self.needs_turn()
+            && self.is_exclusive()
             && !self.is_restore
             && !edits.any(|edit| matches!(edit.action, Action::Bounded(_)))
     }

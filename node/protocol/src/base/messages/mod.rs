@@ -21,7 +21,7 @@
 //! | [`CopyJournal`] | [`PeerReply::Journal`] | watches: which rows events have changed |
 //! | [`PeerRequest::Survey`] | [`PeerReply::Surveyed`] | folds: the state of a node's vnode |
 //! | [`IntentCall`] | [`PeerReply::Intent`] | conditional writes: surveys, claims and votes |
-//! | [`Turn`] | [`PeerReply::Consent`] | conditional writes before the gate: asks for the turn |
+//! | [`ConsentRequest`] | [`PeerReply::Consent`] | conditional writes before the gate |
 
 pub mod codec;
 mod compact;
@@ -114,8 +114,9 @@ pub enum PeerRequest {
     SyncRun(Sync, u32),
     /// Compares keys that the sender has read. The server answers without its vnode managers.
     CompareKeys(CompareKeys),
-    /// Asks for the turn in a vnode.
-    Turn(Turn),
+    /// Asks for consent in a vnode.
+    #[serde(rename = "Turn")]
+    Consent(ConsentRequest),
     /// Concerns the intents of a vnode.
     Intent(VnodeId, Box<IntentCall>),
 }
@@ -179,7 +180,7 @@ pub enum PeerReply {
     AckedExcept(#[serde(with = "encoded")] DotSet),
     /// Answers [`PeerRequest::CompareKeys`], with the number of each group.
     KeysCompared(Vec<(usize, GroupReply)>),
-    /// Answers [`PeerRequest::Turn`], with the clock after the last write of the sender's turn.
+    /// Answers [`PeerRequest::Consent`], with the clock after the sender's last conditional write.
     Consent(#[serde(with = "encoded")] Clock),
     /// Answers [`PeerRequest::Intent`].
     Intent(IntentReply),
@@ -288,9 +289,9 @@ pub struct Grant {
 }
 
 /// Asks an owner to apply no write that depends on the state of its key, until that owner has asked
-/// for the turn itself.
+/// for consent itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Turn {
+pub struct ConsentRequest {
     pub vnode: VnodeId,
     /// Of two owners that ask at once, the one with the lower number goes first.
     pub number: u64,

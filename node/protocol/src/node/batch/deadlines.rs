@@ -124,7 +124,7 @@ fn serves_only_its_sender(request: &PeerRequest) -> bool {
         | PeerRequest::PullKey(_)
         | PeerRequest::SyncRun(..)
         | PeerRequest::Survey(_)
-        | PeerRequest::Turn(_)
+        | PeerRequest::Consent(_)
         | PeerRequest::Intent(..)
         | PeerRequest::CompareKeys(_)
         | PeerRequest::Journal(_)

@@ -181,7 +181,7 @@ impl IntentHandler<'_> {
         None
     }
 
-    /// Ends the turns at this node, because the cluster has opened the gate.
+    /// Ends the use of consents at this node, because the cluster has opened the gate.
     pub(crate) fn switch(&mut self) {
         if !std::mem::replace(&mut self.replication.vnodes.chooses_intents, true) {
             self.review();

@@ -69,7 +69,7 @@ pub(crate) struct Vnodes {
     pub(super) read_error: Option<String>,
     /// The vnodes with strong keys that have started since this was last emptied.
     pub(crate) started: Vec<VnodeId>,
-    /// Whether conditional writes are chosen as intents. Before, the owners take turns.
+    /// Whether conditional writes are chosen as intents. Before, they need consents.
     pub(crate) chooses_intents: bool,
     /// The vnodes with work on their pledges that have started since this was last emptied.
     pub(crate) unsettled: Vec<VnodeId>,

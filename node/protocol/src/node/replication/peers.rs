@@ -368,8 +368,8 @@ pub(crate) enum Purpose {
     Journal(Box<CopyJournal>),
     /// To learn a node's holdings of a vnode, for the survey that began at this time.
     Survey(VnodeId, Time),
-    /// To get the turn in a vnode, or to pull the events of the owner that had it.
-    Turn(VnodeId),
+    /// To get an owner's consent in a vnode, or to pull that owner's events.
+    Consent(VnodeId),
     /// To choose the intents of a vnode.
     Intent(VnodeId, IntentPurpose),
 }
@@ -432,7 +432,7 @@ impl Purpose {
             | Self::Confirm(..)
             | Self::ClockQuery(_)
             | Self::Survey(..)
-            | Self::Turn(_)
+            | Self::Consent(_)
             | Self::Intent(..)
             | Self::Journal(_) => false,
         }

@@ -240,7 +240,7 @@ fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
         PeerRequest::Again(again) => again.vnode,
         PeerRequest::Keep(kept) => kept.vnode(),
         PeerRequest::Grant(grant) => grant.vnode,
-        PeerRequest::Turn(turn) => turn.vnode,
+        PeerRequest::Consent(request) => request.vnode,
         PeerRequest::Absorb(absorb) => absorb.vnode,
         PeerRequest::Read(read) => read.vnode,
         PeerRequest::Repair { vnode, .. }

@@ -1,5 +1,6 @@
 //! Builds the handlers of the vnode manager. Each handler borrows only the fields that it needs.
 
+use crate::node::consents::ConsentHandler;
 use crate::node::intents::IntentHandler;
 use crate::node::repair::anti_entropy::AntiEntropy;
 use crate::node::repair::hints::StandIn;
@@ -8,7 +9,6 @@ use crate::node::repair::surveys::Surveyor;
 use crate::node::replication::Replication;
 use crate::node::rights_queue::RightsHandler;
 use crate::node::strong::StrongHandler;
-use crate::node::turns::TurnHandler;
 use crate::node::vnode_manager::VnodeManager;
 use crate::node::watches::WatchHandler;
 
@@ -105,9 +105,9 @@ impl VnodeManager {
         }
     }
 
-    pub(super) fn turns(&mut self) -> TurnHandler<'_> {
-        TurnHandler {
-            turns: &mut self.turns,
+    pub(super) fn consents(&mut self) -> ConsentHandler<'_> {
+        ConsentHandler {
+            consents: &mut self.consents,
             pending: &mut self.pending,
             replication: Replication {
                 config: &self.config,

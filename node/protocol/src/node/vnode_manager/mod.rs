@@ -31,6 +31,7 @@ use crate::base::messages::Refusal;
 use crate::base::storage::{Source, SourceError};
 use crate::mutants::mutant;
 use crate::node::batch::{Batch, ClientWrite, Pending};
+use crate::node::consents::Consents;
 use crate::node::intents::Intents;
 use crate::node::lifecycle::Vnodes;
 use crate::node::repair::anti_entropy::Pulls;
@@ -42,7 +43,6 @@ use crate::node::replication::{Pace, Peers, Stamps};
 use crate::node::rights_queue::RightsQueue;
 use crate::node::shards::Shard;
 use crate::node::strong::StrongKeys;
-use crate::node::turns::Turns;
 use crate::node::watches::Watches;
 use crate::vnode::Vnode;
 use crate::vnode::retries::FinishedReports;
@@ -78,7 +78,7 @@ pub struct VnodeManager {
     hints: Hints,
     /// Requests that wait for rights of bounded counters.
     rights_queue: RightsQueue,
-    turns: Turns,
+    consents: Consents,
     intents: Intents,
     strong: StrongKeys,
     watches: Watches,
@@ -137,7 +137,7 @@ impl VnodeManager {
             scrub: Scrub::default(),
             surveys: Surveys::default(),
             rights_queue: RightsQueue::default(),
-            turns: Turns::default(),
+            consents: Consents::default(),
             intents: Intents::default(),
             strong: StrongKeys::default(),
             watches: Watches::default(),
@@ -216,7 +216,7 @@ impl VnodeManager {
         self.peers.forwarded.clear();
         let mut pending = std::mem::take(&mut self.pending);
         self.rights_queue.give_up(&mut pending);
-        self.turns.give_up(&mut pending);
+        self.consents.give_up(&mut pending);
         self.intents.give_up(&mut pending);
         self.strong.give_up(&mut pending);
         self.watches.give_up(&mut pending);
@@ -347,7 +347,7 @@ impl VnodeManager {
                 if result == wire::KnockResult::Refused {
                     self.intents.handle_death(peer);
                 }
-                let presence = &mut self.turns.presence;
+                let presence = &mut self.consents.presence;
                 presence.handle_knock(peer, result, batch.now.time);
             }
             Input::Tick => self.handle_tick(batch)?,
@@ -449,7 +449,7 @@ impl VnodeManager {
         }
         self.peers.set(&peers, batch.now.time);
         self.surveys.give_up();
-        self.turns.handle_topology(&peers, batch.now.time);
+        self.consents.handle_topology(&peers, batch.now.time);
         self.hlc.expect_peers(&peers);
         self.vnodes.conditions.certainty = self.hlc.certainty();
         self.strong().handle_topology(batch);

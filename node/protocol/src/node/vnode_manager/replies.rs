@@ -21,7 +21,7 @@ impl VnodeManager {
     ) -> Result<(), SourceError> {
         if reply.is_some() {
             self.peers.handle_contact(from, batch.now.time);
-            self.turns.presence.handle_heard(from, batch.now.time);
+            self.consents.presence.handle_heard(from, batch.now.time);
         }
         let Some(call) = self.peers.end_call(tag) else {
             return Ok(());
@@ -59,11 +59,11 @@ impl VnodeManager {
             return Ok(());
         } else if let Purpose::Intent(id, purpose) = call.purpose {
             return (self.intents()).handle_reply((id, purpose), (from, tag), reply, batch);
-        } else if let Purpose::Turn(id) = call.purpose {
+        } else if let Purpose::Consent(id) = call.purpose {
             if let Some(PeerReply::LastConsent(_)) = reply {
                 self.intents().switch();
             }
-            return self.turns().handle_reply(id, (tag, &call), reply, batch);
+            return self.consents().handle_reply(id, (tag, &call), reply, batch);
         }
         self.handle_reply_of_vnode(from, &call, reply, batch)
     }
@@ -118,7 +118,7 @@ impl VnodeManager {
                 | Purpose::Confirm(..)
                 | Purpose::ClockQuery(_)
                 | Purpose::Survey(..)
-                | Purpose::Turn(_)
+                | Purpose::Consent(_)
                 | Purpose::Intent(..)
                 | Purpose::Journal(_),
                 _,
@@ -183,7 +183,7 @@ impl VnodeManager {
             | Purpose::Confirm(..)
             | Purpose::ClockQuery(_)
             | Purpose::Survey(..)
-            | Purpose::Turn(_)
+            | Purpose::Consent(_)
             | Purpose::Intent(..)
             | Purpose::Journal(_) => {}
         }

@@ -23,7 +23,7 @@ impl VnodeManager {
         request: PeerRequest,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
-        self.turns.presence.handle_heard(from, batch.now.time);
+        self.consents.presence.handle_heard(from, batch.now.time);
         let asked = self.asked_durability(&request);
         match (self.answer(from, call, request, batch)?, asked) {
             (Some(reply), Some(asked)) => batch.answer((from, call), reply, asked),
@@ -85,7 +85,7 @@ impl VnodeManager {
             | PeerRequest::SyncRun(..)
             | PeerRequest::Journal(_)
             | PeerRequest::Survey(_)
-            | PeerRequest::Turn(_)
+            | PeerRequest::Consent(_)
             | PeerRequest::CompareKeys(_)
             | PeerRequest::Examine(_) => None,
         }
@@ -128,9 +128,9 @@ impl VnodeManager {
             PeerRequest::Intent(id, request) => {
                 return Ok((self.intents()).handle_request(id, (from, call), *request, batch));
             }
-            PeerRequest::Turn(turn) => {
+            PeerRequest::Consent(request) => {
                 let now = batch.now.time;
-                return Ok(self.turns().handle_request((from, call), turn, now));
+                return Ok(self.consents().handle_request((from, call), request, now));
             }
             PeerRequest::Relay(relay) => {
                 return self.replication().relay(from, call, *relay, batch);

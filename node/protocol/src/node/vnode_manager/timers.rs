@@ -23,7 +23,7 @@ impl VnodeManager {
             self.hints.poll_timeout(),
             self.housekeeping.poll_timeout(),
             self.rights_queue.poll_timeout(),
-            self.turns.poll_timeout(),
+            self.consents.poll_timeout(),
             self.intents.poll_timeout(),
             self.strong.poll_timeout(),
             self.watches.poll_timeout(),

@@ -1,7 +1,7 @@
 //! The way of a client's write through the vnode manager.
 //!
 //! ```text
-//!   write ──> turns, until the gate is open ──> intents ──> the vnode ──> the coordinator
+//!   write ──> consents, until the gate is open ──> intents ──> the vnode ──> the coordinator
 //! ```
 
 use crate::base::command::{Rejected, Written};
@@ -29,8 +29,8 @@ impl VnodeManager {
         if let Some(report) = write.command.finished {
             (self.reports).handle_report(write.command.operation, report, batch.now.time);
         }
-        let write = match self.takes_turns(batch.now.wall_ms) {
-            true => self.turns().admit(id, write, batch),
+        let write = match self.needs_consents(batch.now.wall_ms) {
+            true => self.consents().admit(id, write, batch),
             false => Some(write),
         };
         write.map_or(Ok(()), |write| self.order_write(id, write, batch))
@@ -38,8 +38,8 @@ impl VnodeManager {
 
     /// Returns true until the gate is open, and for a while after that: an owner that has not heard
     /// of the gate may still hold the consents of all others.
-    fn takes_turns(&self, wall_ms: u64) -> bool {
-        mutant!(LastTurnSkipped => return !self.vnodes.chooses_intents);
+    fn needs_consents(&self, wall_ms: u64) -> bool {
+        mutant!(LastConsentSkipped => return !self.vnodes.chooses_intents);
         let since_ms = self.vnodes.conditions.policies.intents_since_ms;
         since_ms.is_none_or(|since_ms| wall_ms < since_ms.saturating_add(GATE_SPREADS_MS))
     }
@@ -54,17 +54,17 @@ impl VnodeManager {
         write.map_or(Ok(()), |write| self.apply_write(id, write, batch))
     }
 
-    /// Goes on with the writes that have waited for a turn or an intent.
+    /// Goes on with the writes that have waited for consents or an intent.
     pub(super) fn continue_writes(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
-        for id in self.turns.waiting_vnodes() {
-            let Some(round) = self.turns().advance(id, batch) else {
+        for id in self.consents.waiting_vnodes() {
+            let Some(round) = self.consents().advance(id, batch) else {
                 continue;
             };
             for write in round.writes {
                 self.order_write(id, write, batch)?;
             }
             for (to, call) in round.rivals {
-                let reply = self.turns().consent(id, to, batch.now.time);
+                let reply = self.consents().consent(id, to, batch.now.time);
                 batch.outputs.push(Output::Answer { to, call, reply });
             }
         }
@@ -107,9 +107,9 @@ impl VnodeManager {
         if let Some(rows) = result.as_mut().ok().and_then(|it| it.rows.as_mut()) {
             rows.missing_causes = self.obtainable_causes(id);
         }
-        // An attempt from the time of turns may have been applied without any intent.
+        // An attempt from the time of consents may have been applied without any intent.
         if let Err(WriteError::Final(rejected)) = result
-            && self.takes_turns((batch.now.wall_ms).saturating_sub(write.command.elapsed_ms()))
+            && self.needs_consents((batch.now.wall_ms).saturating_sub(write.command.elapsed_ms()))
         {
             result = Err(WriteError::Rejected(rejected));
         }

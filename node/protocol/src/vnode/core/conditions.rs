@@ -31,7 +31,7 @@ pub struct Conditions {
 /// The parts of the agreed state that housekeeping depends on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Policies {
-    /// When an upgrade has replaced turns by intents; 0 in a cluster that has never had turns.
+    /// When an upgrade has replaced consents by intents; 0 in a cluster that has never used them.
     /// `None` until then.
     pub intents_since_ms: Option<u64>,
     /// The format that the cluster has turned on; 0 until the agreed state is known.

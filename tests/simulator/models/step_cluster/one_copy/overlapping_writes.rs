@@ -31,7 +31,7 @@ fn the_delete_of_a_large_key_removes_an_update_that_was_applied_during_its_clock
     for delete_is_conditional in [false, true] {
         assert_catches(Mutant::ClearLeavesRecentWrite, || {
             let mut owners = Owners::new(0);
-            // This delete takes the turn, so that the update does not wait for consents.
+            // This delete collects the consents, so that the update does not wait for them.
             owners.write(owners.absent, &delete(1));
             owners.write(owners.absent, &add_elements(2, 200));
             is_empty_after_update_and_delete(owners, delete_is_conditional)

@@ -393,7 +393,7 @@ fn full_owners_complete_an_open_intent_and_then_delete() {
 
 #[test]
 fn an_owner_that_has_not_heard_of_the_gate_passes_no_condition_alone() {
-    for bug in [Mutant::LastTurnSkipped, Mutant::ConsentHidesSwitch] {
+    for bug in [Mutant::LastConsentSkipped, Mutant::ConsentHidesSwitch] {
         assert_catches(bug, || {
             let cluster = without_vnodes();
             let mut owners = Owners { cluster, calls: 0 };

@@ -105,7 +105,7 @@ fn an_owner_that_has_just_started_waits_for_its_connections() {
 }
 
 #[test]
-fn an_owner_waits_for_its_connection_to_one_that_has_just_taken_the_turn() {
+fn an_owner_waits_for_its_connection_to_one_that_has_just_asked_for_consent() {
     let mut cluster = owners(3);
     let [first, second, _] = cluster.nodes();
     cluster.cut_calls(second, first);
@@ -170,7 +170,7 @@ fn no_write_waits_for_an_owner_that_has_hung_for_the_grace_of_its_clients() {
 }
 
 #[test]
-fn owners_take_turns_again_after_a_cut() {
+fn owners_need_consents_again_after_a_cut() {
     let mut cluster = owners(3);
     let [first, second, _] = cluster.nodes();
     cluster.cut(first);
@@ -185,7 +185,7 @@ fn owners_take_turns_again_after_a_cut() {
 }
 
 #[test]
-fn an_old_and_a_new_owner_take_turns_while_the_ring_changes() {
+fn an_old_and_a_new_owner_need_consents_while_the_ring_changes() {
     let mut cluster = started_long_ago(StepCluster::new(4, 3, VnodeManagerConfig::default()));
     let [leaver, _, _, new] = cluster.nodes();
     create_unsent(&mut cluster, leaver, "other", 1);
@@ -197,7 +197,7 @@ fn an_old_and_a_new_owner_take_turns_while_the_ring_changes() {
 }
 
 #[test]
-fn a_turn_needs_no_owner_in_another_region() {
+fn no_consent_is_needed_from_another_region() {
     let regions = ["east", "east", "east", "west", "west", "west"].into_iter();
     let zones = regions.map(|name| Zone::default().in_region(Region::new(name).unwrap()));
     let n = ReplicaCount::DEFAULT;

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!   its port is closed, a call to it fails, or it does not answer in time ──> absent
-//!   it asks for a turn, or consents in time ──> present
+//!   it asks for consent, or consents in time ──> present
 //! ```
 //!
-//! An owner that returns must ask for the turn before it applies a write, so it is never absent
+//! An owner that returns must ask for consent before it applies a write, so it is never absent
 //! here by then. But each node dials its own connections, and those of a new process come up one
 //! after the other. So a failed call says nothing shortly after this node's start, or about an
-//! owner that has just asked for a turn.
+//! owner that has just asked for consent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,7 +30,7 @@ struct Contact {
     heard: Option<Time>,
     /// The owner has left a knock unanswered since then.
     is_silent: bool,
-    /// When the owner last asked for a turn.
+    /// When the owner last asked for consent.
     arrived: Option<Time>,
     /// When the owner was found absent, or last probed. `None` while it is present.
     absent: Option<Time>,
@@ -65,7 +65,7 @@ impl Presence {
         }
     }
 
-    /// Records that an owner has asked for a turn.
+    /// Records that an owner has asked for consent.
     pub(super) fn handle_arrival(&mut self, owner: NodeId, now: Time) {
         let contact = self.owners.entry(owner).or_default();
         contact.arrived = Some(now);

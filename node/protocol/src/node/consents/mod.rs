@@ -1,5 +1,5 @@
-//! Turns: one owner of a vnode at a time applies the writes that depend on the state of their key.
-//! Nodes of 0.7.0 know nothing else, so turns serve until `upgrade finish` brings
+//! Consents: one owner of a vnode at a time applies the writes that depend on the state of their
+//! key. Nodes of 0.7.0 know nothing else, so consents serve until `upgrade finish` brings
 //! [intents](crate::node::intents).
 //!
 //! Clients send such writes to the first owner. They notice its stop and its return at different
@@ -8,12 +8,12 @@
 //!
 //! ```text
 //!   this owner               another owner
-//!   Turn          ------->   gives up the consent that it has from this owner
+//!   Consent       ------->   gives up the consent that it has from this owner
 //!   Consent(clock) <------
 //!   Pull          ------->   if the clock has events that are missing here
 //! ```
 //!
-//! A consent lasts until its giver asks for the turn, so a steady coordinator sends nothing. Of two
+//! A consent lasts until its giver asks for one, so a steady coordinator sends nothing. Of two
 //! owners that ask at once, the one with the lower number applies its waiting writes first
 //! (Ricart and Agrawala, CACM 1981; Carvalho and Roucairol, CACM 1983). A restart forgets all
 //! consents, which is safe.
@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::base::command::Rejected;
-use crate::base::messages::{PeerReply, PeerRequest, Pull, Turn};
+use crate::base::messages::{ConsentRequest, PeerReply, PeerRequest, Pull};
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
 use crate::node::batch::{Batch, ClientWrite, Output, Pending, WriteError};
@@ -41,8 +41,8 @@ use wire::Durability;
 
 /// The consents that this node has, and the writes that wait for more.
 #[derive(Debug, Default)]
-pub(crate) struct Turns {
-    consents: BTreeMap<VnodeId, BTreeMap<NodeId, Consent>>,
+pub(crate) struct Consents {
+    held: BTreeMap<VnodeId, BTreeMap<NodeId, Consent>>,
     rounds: BTreeMap<VnodeId, Round>,
     /// The greatest number of any round that this node has begun or heard of.
     last_number: u64,
@@ -86,14 +86,14 @@ enum Step {
     Paused(Time),
 }
 
-impl Turns {
-    /// Returns whether this node may apply a write that needs the turn without asking anyone.
-    fn has_turn(&self, id: VnodeId, vnodes: &Vnodes) -> bool {
+impl Consents {
+    /// Returns whether this node may apply an exclusive write without asking anyone.
+    fn has_all(&self, id: VnodeId, vnodes: &Vnodes) -> bool {
         other_owners(id, vnodes).all(|owner| self.has_consent(id, owner))
     }
 
     fn has_consent(&self, id: VnodeId, owner: NodeId) -> bool {
-        match self.consents.get(&id).and_then(|all| all.get(&owner)) {
+        match self.held.get(&id).and_then(|all| all.get(&owner)) {
             Some(Consent::Given) => true,
             Some(Consent::Waived) => self.presence.is_absent(owner),
             None => false,
@@ -123,13 +123,13 @@ impl Turns {
 
     /// Forgets all consents, so that none is kept for a vnode or an owner that has left.
     pub(crate) fn handle_topology(&mut self, peers: &BTreeSet<NodeId>, now: Time) {
-        self.consents.clear();
+        self.held.clear();
         self.presence.handle_peers(peers, now);
     }
 
     /// Moves all requests to `pending` after a failed batch, which may have held pulled events.
     pub(crate) fn give_up(&mut self, pending: &mut Vec<Pending>) {
-        self.consents.clear();
+        self.held.clear();
         for round in std::mem::take(&mut self.rounds).into_values() {
             round.list_in(pending);
         }
@@ -149,15 +149,15 @@ impl Round {
     }
 }
 
-/// The parts of the vnode manager that pass turns between owners.
-pub(crate) struct TurnHandler<'a> {
-    pub(crate) turns: &'a mut Turns,
+/// The parts of the vnode manager that ask for consents and give them.
+pub(crate) struct ConsentHandler<'a> {
+    pub(crate) consents: &'a mut Consents,
     /// The requests that are refused if the batch fails.
     pub(crate) pending: &'a mut Vec<Pending>,
     pub(crate) replication: Replication<'a>,
 }
 
-impl TurnHandler<'_> {
+impl ConsentHandler<'_> {
     /// Returns a write that may be applied at once, and keeps any other until the turn has come.
     pub(crate) fn admit(
         &mut self,
@@ -166,18 +166,18 @@ impl TurnHandler<'_> {
         batch: &mut Batch<'_>,
     ) -> Option<ClientWrite> {
         let vnodes = &*self.replication.vnodes;
-        if !write.command.needs_turn() {
+        if !write.command.is_exclusive() {
             return Some(write);
         }
-        let turns = &mut *self.turns;
-        if !turns.rounds.contains_key(&id) && turns.has_turn(id, vnodes) {
+        let consents = &mut *self.consents;
+        if !consents.rounds.contains_key(&id) && consents.has_all(id, vnodes) {
             self.probe_absent_owners(id, batch);
             return Some(write);
         }
-        let round = turns.rounds.entry(id).or_insert_with(|| {
-            turns.last_number = turns.last_number.saturating_add(1);
+        let round = consents.rounds.entry(id).or_insert_with(|| {
+            consents.last_number = consents.last_number.saturating_add(1);
             Round {
-                number: turns.last_number,
+                number: consents.last_number,
                 ..Round::default()
             }
         });
@@ -185,33 +185,33 @@ impl TurnHandler<'_> {
         None
     }
 
-    /// Answers an owner that asks for the turn. `None` if the writes that wait here come first.
+    /// Answers an owner that asks for consent. `None` if the writes that wait here come first.
     pub(crate) fn handle_request(
         &mut self,
         (from, call): (NodeId, u64),
-        turn: Turn,
+        request: ConsentRequest,
         now: Time,
     ) -> Option<PeerReply> {
         let here = self.replication.vnodes.topology.node();
-        self.turns.last_number = self.turns.last_number.max(turn.number);
-        if let Some(round) = self.turns.rounds.get_mut(&turn.vnode)
-            && (round.number, here) < (turn.number, from)
+        self.consents.last_number = self.consents.last_number.max(request.number);
+        if let Some(round) = self.consents.rounds.get_mut(&request.vnode)
+            && (round.number, here) < (request.number, from)
         {
             round.rivals.push((from, call));
-            self.turns.presence.handle_arrival(from, now);
+            self.consents.presence.handle_arrival(from, now);
             return None;
         }
-        Some(self.consent(turn.vnode, from, now))
+        Some(self.consent(request.vnode, from, now))
     }
 
-    /// Gives an owner the turn. An answer that is still to come from that owner stops counting,
-    /// because the owner may have sent it before it asked.
+    /// Gives an owner this node's consent. An answer that is still to come from that owner stops
+    /// counting, because the owner may have sent it before it asked.
     pub(crate) fn consent(&mut self, id: VnodeId, to: NodeId, now: Time) -> PeerReply {
-        self.turns.presence.handle_arrival(to, now);
-        if let Some(consents) = self.turns.consents.get_mut(&id) {
+        self.consents.presence.handle_arrival(to, now);
+        if let Some(consents) = self.consents.held.get_mut(&id) {
             consents.remove(&to);
         }
-        if let Some(round) = self.turns.rounds.get_mut(&id) {
+        if let Some(round) = self.consents.rounds.get_mut(&id) {
             round.waits.remove(&to);
         }
         let vnode = self.replication.vnodes.get(&id);
@@ -223,7 +223,7 @@ impl TurnHandler<'_> {
         }
     }
 
-    /// Handles the reply to a request for the turn, or to the pull that follows it.
+    /// Handles the reply to a request for consent, or to the pull that follows it.
     pub(crate) fn handle_reply(
         &mut self,
         id: VnodeId,
@@ -233,9 +233,9 @@ impl TurnHandler<'_> {
     ) -> Result<(), SourceError> {
         let (owner, now) = (call.peer, batch.now.time);
         if let Some(PeerReply::Consent(_) | PeerReply::LastConsent(_)) = reply {
-            self.turns.presence.handle_answer(owner, call.begun, now);
+            self.consents.presence.handle_answer(owner, call.begun, now);
         }
-        let round = self.turns.rounds.get_mut(&id);
+        let round = self.consents.rounds.get_mut(&id);
         let Some(wait) = round.and_then(|round| round.waits.get_mut(&owner)) else {
             return Ok(());
         };
@@ -253,7 +253,7 @@ impl TurnHandler<'_> {
                 _ = replication.absorb_pulled(owner, id, &pulled, durability, batch)?;
                 self.fetch(id, owner, &wanted, wanted.len(), batch);
             }
-            (_, None) => self.turns.presence.handle_failed_call(owner, now),
+            (_, None) => self.consents.presence.handle_failed_call(owner, now),
             // An owner that refuses a call runs, and so is asked again.
             (_, Some(_)) => {}
         }
@@ -263,7 +263,7 @@ impl TurnHandler<'_> {
     /// Asks for the consents that a vnode lacks. Returns the round once it is over, with the writes
     /// that may be applied.
     pub(crate) fn advance(&mut self, id: VnodeId, batch: &mut Batch<'_>) -> Option<Round> {
-        let mut round = self.turns.rounds.remove(&id)?;
+        let mut round = self.consents.rounds.remove(&id)?;
         let now = batch.now.time;
         let is_behind = round.is_behind;
         for write in (round.writes).extract_if(.., |write| is_behind || write.until <= now) {
@@ -282,25 +282,25 @@ impl TurnHandler<'_> {
             round.list_in(self.pending);
             return Some(round);
         }
-        self.turns.rounds.insert(id, round);
+        self.consents.rounds.insert(id, round);
         None
     }
 
     /// An absent owner may have applied a write after the others had consented. A quorum has that
     /// write if it was acknowledged, so the others are asked again.
     fn waive_absent_owners(&mut self, id: VnodeId, round: &mut Round, now: Time) {
-        let turns = &mut *self.turns;
+        let consents = &mut *self.consents;
         for (&owner, wait) in &round.waits {
-            if turns.presence.end_of_patience(owner, wait.since) <= now {
-                turns.presence.handle_absence(owner, now);
+            if consents.presence.end_of_patience(owner, wait.since) <= now {
+                consents.presence.handle_absence(owner, now);
             }
         }
         for owner in other_owners(id, self.replication.vnodes) {
-            if turns.presence.is_absent(owner) && !turns.has_consent(id, owner) {
+            if consents.presence.is_absent(owner) && !consents.has_consent(id, owner) {
                 round.waits.clear();
-                let consents = turns.consents.entry(id).or_default();
-                consents.retain(|&other, _| turns.presence.is_absent(other));
-                consents.insert(owner, Consent::Waived);
+                let held = consents.held.entry(id).or_default();
+                held.retain(|&other, _| consents.presence.is_absent(other));
+                held.insert(owner, Consent::Waived);
             }
         }
     }
@@ -308,7 +308,7 @@ impl TurnHandler<'_> {
     fn ask_owners(&mut self, id: VnodeId, round: &mut Round, batch: &mut Batch<'_>) {
         let now = batch.now.time;
         let owners = other_owners(id, self.replication.vnodes);
-        let lacking = Vec::from_iter(owners.filter(|&owner| !self.turns.has_consent(id, owner)));
+        let lacking = Vec::from_iter(owners.filter(|&owner| !self.consents.has_consent(id, owner)));
         round.waits.retain(|owner, _| lacking.contains(owner));
         for owner in lacking {
             let wait = round.waits.entry(owner).or_insert(Wait {
@@ -323,19 +323,19 @@ impl TurnHandler<'_> {
 
     /// Finds out whether an owner whose consent is waived answers again. No write waits for that.
     fn probe_absent_owners(&mut self, id: VnodeId, batch: &mut Batch<'_>) {
-        let consents = self.turns.consents.get(&id).into_iter().flatten();
+        let consents = self.consents.held.get(&id).into_iter().flatten();
         let waived = consents.filter(|(_, consent)| **consent == Consent::Waived);
         for owner in Vec::from_iter(waived.map(|(&owner, _)| owner)) {
-            if self.turns.presence.begin_probe(owner, batch.now.time) {
-                self.ask(id, owner, self.turns.last_number, batch);
+            if self.consents.presence.begin_probe(owner, batch.now.time) {
+                self.ask(id, owner, self.consents.last_number, batch);
             }
         }
     }
 
     fn ask(&mut self, vnode: VnodeId, owner: NodeId, number: u64, batch: &mut Batch<'_>) -> u64 {
-        let request = PeerRequest::Turn(Turn { vnode, number });
+        let request = PeerRequest::Consent(ConsentRequest { vnode, number });
         let peers = &mut *self.replication.peers;
-        peers.call(owner, Purpose::Turn(vnode), request, batch)
+        peers.call(owner, Purpose::Consent(vnode), request, batch)
     }
 
     /// Counts the consent of an owner if its `events` are here, and otherwise pulls them. The last
@@ -354,14 +354,15 @@ impl TurnHandler<'_> {
             peers,
             ..
         } = &mut self.replication;
-        let (Some(vnode), Some(round)) = (vnodes.get(&id), self.turns.rounds.get_mut(&id)) else {
+        let (Some(vnode), Some(round)) = (vnodes.get(&id), self.consents.rounds.get_mut(&id))
+        else {
             return;
         };
         let want = events.difference(vnode.clock().dots());
         // A full disk takes only removals, whose clock queries pull the events of their own keys.
         if want.is_empty() || !vnodes.takes_growth() {
             round.waits.remove(&owner);
-            let consents = self.turns.consents.entry(id).or_default();
+            let consents = self.consents.held.entry(id).or_default();
             consents.insert(owner, Consent::Given);
             return;
         }
@@ -378,7 +379,7 @@ impl TurnHandler<'_> {
             have: vnode.clock().clone(),
             need: None,
         };
-        let tag = peers.call(owner, Purpose::Turn(id), PeerRequest::Pull(pull), batch);
+        let tag = peers.call(owner, Purpose::Consent(id), PeerRequest::Pull(pull), batch);
         let wait = Wait {
             since: batch.now.time,
             step: Step::Pulling(tag, want),
