@@ -43,7 +43,7 @@ impl Contention {
         let longest = for_crowd.min(self.timeout.mul_f64(0.3));
         let pause = grown.min(longest.mul_f64(self.patience(left)));
         let pause = pause.mul_f64(fraction);
-        let needed = round.saturating_mul(2).min(LONGEST_RESERVE);
+        let needed = round.saturating_mul(2).min(LONGEST_LAST_ROUND);
         (pause.saturating_add(needed) < left).then_some(pause)
     }
 
@@ -57,7 +57,7 @@ impl Contention {
 const SHORTEST_ROUND: Duration = Duration::from_millis(2);
 /// The most time that is kept for a last round. A slower round has probably waited for a dead node,
 /// and says nothing about the next.
-const LONGEST_RESERVE: Duration = Duration::from_millis(200);
+const LONGEST_LAST_ROUND: Duration = Duration::from_millis(200);
 /// Pauses grow to this many rounds, so that as many writers leave the key free for most rounds.
 const CROWD: u32 = 32;
 /// The bounds of that pause.

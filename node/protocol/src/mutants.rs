@@ -187,8 +187,8 @@ pub enum Mutant {
     RecordsExpireDuringAbsence,
     /// A vnode in a full sync takes rows from an owner that lacks what the sync brings.
     StaleSenderTrusted,
-    /// The summary of a vnode leaves out the adds that are reserved.
-    SummaryForgetsReserved,
+    /// The summary of a vnode leaves out the adds that are withheld.
+    SummaryForgetsWithheld,
     /// A start with a summary does not find the operations that were applied twice.
     SummaryForgetsDuplicates,
     /// An owner that lacks an archive applies a delta without it.

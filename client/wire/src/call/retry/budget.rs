@@ -16,11 +16,11 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Creates a budget with its reserve.
+    /// Creates a budget with its minimum.
     #[must_use]
     pub fn new(now: Duration) -> Self {
         Self {
-            tenths: RESERVE * RETRY,
+            tenths: MINIMUM * RETRY,
             refilled: now,
         }
     }
@@ -49,8 +49,8 @@ impl Budget {
             let back = u32::try_from(passed)
                 .unwrap_or(u32::MAX)
                 .saturating_mul(RETRY);
-            let reserve = self.tenths.saturating_add(back).min(RESERVE * RETRY);
-            self.tenths = self.tenths.max(reserve);
+            let refilled = self.tenths.saturating_add(back).min(MINIMUM * RETRY);
+            self.tenths = self.tenths.max(refilled);
         }
     }
 }
@@ -58,13 +58,13 @@ impl Budget {
 /// One retry, in tenths.
 const RETRY: u32 = 10;
 /// The retries that refill with time.
-const RESERVE: u32 = 10;
+const MINIMUM: u32 = 10;
 /// The most retries that a client can save.
 const SAVINGS: u32 = 1_000;
 
 #[cfg(test)]
 mod tests {
-    use super::{Budget, Duration, RESERVE};
+    use super::{Budget, Duration, MINIMUM};
 
     fn drain(budget: &mut Budget, now: Duration) -> u32 {
         (0..).take_while(|_| budget.take(now)).map(|_| 1).sum()
@@ -73,17 +73,17 @@ mod tests {
     #[test]
     fn a_tenth_of_the_calls_may_be_retried() {
         let mut budget = Budget::new(Duration::ZERO);
-        assert_eq!(drain(&mut budget, Duration::ZERO), RESERVE);
+        assert_eq!(drain(&mut budget, Duration::ZERO), MINIMUM);
         (0..200).for_each(|_| budget.handle_call());
         assert_eq!(drain(&mut budget, Duration::ZERO), 20);
     }
 
     #[test]
-    fn the_reserve_refills_with_time_up_to_its_limit() {
+    fn the_budget_refills_with_time_up_to_its_minimum() {
         let mut budget = Budget::new(Duration::ZERO);
         drain(&mut budget, Duration::ZERO);
         assert_eq!(drain(&mut budget, Duration::from_secs(3)), 3);
-        assert_eq!(drain(&mut budget, Duration::from_secs(1_000_000)), RESERVE);
+        assert_eq!(drain(&mut budget, Duration::from_secs(1_000_000)), MINIMUM);
     }
 
     #[test]

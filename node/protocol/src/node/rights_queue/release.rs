@@ -1,5 +1,5 @@
-//! Releases reserved rights early, because a request is waiting. The rights that this node adds to
-//! a bounded counter stay reserved until every owner holds the additions durably.
+//! Releases withheld rights early, because a request is waiting. The rights that this node adds to
+//! a bounded counter stay withheld until every owner holds the additions durably.
 //!
 //! ```text
 //!   this node                     every other owner
@@ -24,7 +24,7 @@ use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
-/// The progress of releasing one counter's reserved rights.
+/// The progress of releasing one counter's withheld rights.
 #[derive(Debug, Default)]
 pub(super) struct Release {
     /// The events that all owners were asked to sync.
@@ -69,7 +69,7 @@ impl RightsHandler<'_> {
         let unresponsive = &mut self.queue.searches.unresponsive;
         unresponsive.extend(overdue.map(|&(owner, _)| owner));
         let vnode = self.vnodes.get(id)?;
-        let events = vnode.state().rights(&batch.stage).reserved_events(counter);
+        let events = vnode.state().rights(&batch.stage).withheld_events(counter);
         let owners = self.vnodes.other_owners(*id);
         let are_responsive = owners
             .iter()

@@ -174,7 +174,7 @@ impl RightsHandler<'_> {
             if plan.expected >= shortage.lacking {
                 return plan.retry_at;
             }
-            // Grants will not cover the shortage, so also release this node's reserved rights.
+            // Grants will not cover the shortage, so also release this node's withheld rights.
             let released_at = handler.release_added(&counter, &mut search.release, batch);
             plan.retry_at.into_iter().chain(released_at).min()
         });
@@ -185,7 +185,7 @@ impl RightsHandler<'_> {
         }))
     }
 
-    /// Releases reserved rights to satisfy another owner's request. Returns when to retry the
+    /// Releases withheld rights to satisfy another owner's request. Returns when to retry the
     /// grant; `None` if there are enough rights already, or no more are available.
     pub(super) fn release_for_owner(
         &mut self,

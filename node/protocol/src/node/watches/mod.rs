@@ -241,7 +241,7 @@ impl WatchHandler<'_> {
             let made = vnodes.change(id, &config.limits, batch, |vnode, _, stage| {
                 vnode
                     .journal_writer()
-                    .subscribe(hlc, bucket, needed.with_reserve(), stage)
+                    .subscribe(hlc, bucket, needed.with_margin(), stage)
             })?;
             batch.touched.push(id);
             self.replication.spread(id, made.ok().as_slice(), batch);

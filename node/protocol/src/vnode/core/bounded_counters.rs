@@ -232,7 +232,7 @@ impl State {
             let duplicates = spends.flat_map(|spend| record.applied.at_offset(spend.place).skip(1));
             let own: Vec<Dot> = duplicates.filter(|dot| is_own(dot.actor)).collect();
             record.taken_back.extend(own);
-            self.counters.reserve_duplicates(id, &record);
+            self.counters.withhold_duplicates(id, &record);
             self.records.write(id, record, stage);
         }
         Ok(())

@@ -176,10 +176,10 @@ impl Logged {
         summary: &Summary,
         source: &dyn Source,
     ) -> Result<Self, SourceError> {
-        // Reserved adds are read despite the summary, to rebuild the bounded counters.
+        // Withheld adds are read despite the summary, to rebuild the bounded counters.
         let known = summary
             .logged
-            .difference(&summary.reserved)
+            .difference(&summary.withheld)
             .difference(unlogged.dots());
         let size = LogSize {
             events: summary.logged.len(),

@@ -241,7 +241,7 @@ impl State {
         let asked_for = events.iter().filter(|event| event.operation.is_some());
         asked_for.for_each(|event| self.counters.observe(event));
         let duplicates = self.records.enter(events, stage)?;
-        self.reserve_duplicates(&duplicates);
+        self.withhold_duplicates(&duplicates);
         Ok(())
     }
 
@@ -260,7 +260,7 @@ impl State {
         );
         events.iter().for_each(|event| self.counters.observe(event));
         let duplicate = self.records.enter_first(id, events, stage);
-        self.reserve_duplicates(duplicate.as_slice());
+        self.withhold_duplicates(duplicate.as_slice());
     }
 
     /// Registers a new operation without storing a record: the log entries serve as the record for
@@ -284,13 +284,13 @@ impl State {
         stage: &mut Stage<'_>,
     ) -> Result<(), SourceError> {
         let duplicates = self.records.join(records, stage)?;
-        self.reserve_duplicates(&duplicates);
+        self.withhold_duplicates(&duplicates);
         Ok(())
     }
 
-    fn reserve_duplicates(&mut self, records: &[(OpId, Record)]) {
+    fn withhold_duplicates(&mut self, records: &[(OpId, Record)]) {
         let records = records.iter();
-        records.for_each(|(id, record)| self.counters.reserve_duplicates(*id, record));
+        records.for_each(|(id, record)| self.counters.withhold_duplicates(*id, record));
     }
 
     /// Replaces all versions of a row with `body`, or deletes the versions if `body` is `None`.

@@ -1,11 +1,11 @@
 //! A stored summary of a vnode's event log and records, which saves scanning both at startup.
 //!
 //! ```text
-//!   meta "summary"   u8 format = 1 | logged dots | reserved adds | cut retries
+//!   meta "summary"   u8 format = 1 | logged dots | withheld adds | cut retries
 //!                    | varint bytes of the logged entries | varint records
 //! ```
 //!
-//! Startup reads only the reserved adds and the log entries that the summary omits. Entries with
+//! Startup reads only the withheld adds and the log entries that the summary omits. Entries with
 //! deferred records are always omitted. The stored records that startup needs have markers
 //! (`retries/records`).
 
@@ -24,7 +24,7 @@ pub(super) struct Summary {
     /// and the recovered clock must not name events whose rows were lost.
     pub(super) logged: DotSet,
     /// This node's additions to bounded counters that were not spendable yet.
-    pub(super) reserved: DotSet,
+    pub(super) withheld: DotSet,
     /// The retries that were cut from the log, and whose records stay.
     pub(super) retries: DotSet,
     /// About how many bytes the entries of `logged` take.
@@ -54,7 +54,7 @@ impl Summary {
         decoder.format(FORMAT, "summary")?;
         let summary = Self {
             logged: DotSet::decode(&mut decoder)?,
-            reserved: DotSet::decode(&mut decoder)?,
+            withheld: DotSet::decode(&mut decoder)?,
             retries: DotSet::decode(&mut decoder)?,
             bytes: decoder.varint("bytes of the event log")?,
             records: decoder.varint("number of records")?,
@@ -65,7 +65,7 @@ impl Summary {
     fn encode(&self) -> Vec<u8> {
         let mut encoder = Encoder::with_capacity(128);
         encoder.u8(FORMAT);
-        for dots in [&self.logged, &self.reserved, &self.retries] {
+        for dots in [&self.logged, &self.withheld, &self.retries] {
             dots.encode(&mut encoder);
         }
         encoder.varint(self.bytes);
@@ -88,7 +88,7 @@ impl Summarised {
         let summary = Summary {
             bytes: state.log.size().of(logged.len()).bytes,
             logged,
-            reserved: reserved_adds(state),
+            withheld: withheld_adds(state),
             retries: cut_retries.clone(),
             records: state.records.count(),
         };
@@ -117,9 +117,9 @@ impl Vnode {
     }
 }
 
-fn reserved_adds(state: &State) -> DotSet {
-    mutant!(SummaryForgetsReserved => return DotSet::default());
-    state.counters.own_reserved()
+fn withheld_adds(state: &State) -> DotSet {
+    mutant!(SummaryForgetsWithheld => return DotSet::default());
+    state.counters.own_withheld()
 }
 
 const FORMAT: u8 = 1;

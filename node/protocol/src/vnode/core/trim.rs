@@ -168,9 +168,9 @@ impl Trimmer<'_> {
         stage: &mut Stage<'_>,
     ) -> Result<bool, SourceError> {
         let mut safe = DotSet::default();
-        let reserved = self.state.rights(stage).reserved_events(counter);
-        let reserved = reserved.iter();
-        reserved
+        let withheld = self.state.rights(stage).withheld_events(counter);
+        let withheld = withheld.iter();
+        withheld
             .filter(|&dot| self.state.owners.is_durable_everywhere(dot))
             .for_each(|dot| safe.insert(dot));
         let safe = self.removable(safe, limits, stage)?;
@@ -211,10 +211,10 @@ impl Trimmer<'_> {
     /// Decides whether housekeeping trims the log in this round.
     pub(crate) fn is_trim_due(&mut self) -> bool {
         let trimmable = self.trimmable().len();
-        // Do not postpone if trimming may release additions to a bounded counter. Reserved rights
+        // Do not postpone if trimming may release additions to a bounded counter. Withheld rights
         // are not spread among the owners, so nobody could spend them if this node failed.
         self.state.log.is_trim_due(trimmable)
-            || (trimmable > 0 && self.state.counters.has_reserved())
+            || (trimmable > 0 && self.state.counters.has_withheld())
     }
 
     /// The events that every owner holds durably and that still have an entry.

@@ -26,7 +26,7 @@ impl Subscription {
     }
 
     /// Extends the subscription by a quarter of its retention, so that few polls need a renewal.
-    pub(crate) fn with_reserve(self) -> Self {
+    pub(crate) fn with_margin(self) -> Self {
         let until_ms = self.until_ms.saturating_add(self.keep_ms / 4);
         Self { until_ms, ..self }
     }

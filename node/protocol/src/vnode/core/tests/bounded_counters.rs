@@ -130,7 +130,7 @@ fn an_add_becomes_spendable_when_every_owner_holds_it() {
     assert_eq!(available(&mut owners[0]), 0);
     owners[2].receive(&added);
     exchange_clocks(&mut owners);
-    // The add is still reserved after a restart, and is released when its entry is trimmed.
+    // The add is still withheld after a restart, and is released when its entry is trimmed.
     owners[0].restart(8);
     tell_clocks(&mut owners);
     assert_eq!(available(&mut owners[0]), 0);
@@ -423,11 +423,11 @@ fn an_add_is_released_as_soon_as_every_owner_has_confirmed_it() {
                 .unwrap()
         })
     };
-    let reserved = |owner: &Owner| {
+    let withheld = |owner: &Owner| {
         let stage = Stage::new(&owner.disk);
-        owner.vnode.state.rights(&stage).reserved_events(&key())
+        owner.vnode.state.rights(&stage).withheld_events(&key())
     };
-    assert!(reserved(&owners[0]).contains(added[0].event.dot));
+    assert!(withheld(&owners[0]).contains(added[0].event.dot));
     owners[1].receive(&added);
     exchange_clocks(&mut owners);
     assert!(!release(&mut owners[0]), "the third owner lacks it");
@@ -435,7 +435,7 @@ fn an_add_is_released_as_soon_as_every_owner_has_confirmed_it() {
     exchange_clocks(&mut owners);
     assert!(release(&mut owners[0]));
     assert_eq!(available(&mut owners[0]), 9);
-    assert!(reserved(&owners[0]).is_empty() && !release(&mut owners[0]));
+    assert!(withheld(&owners[0]).is_empty() && !release(&mut owners[0]));
 }
 
 #[test]

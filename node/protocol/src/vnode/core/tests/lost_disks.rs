@@ -61,7 +61,7 @@ fn all_available(owners: &mut [Owner; 3]) -> u64 {
 /// duplicate. Only the third owner has the duplicate, which arrived after that owner reported its
 /// clock.
 #[test]
-fn an_add_stays_reserved_while_an_owner_may_have_lost_a_duplicate() {
+fn an_add_stays_withheld_while_an_owner_may_have_lost_a_duplicate() {
     let mut owners = synced();
     let copy = change(&mut owners[0], 1, 9).unwrap();
     let added = change(&mut owners[1], 1, 9).unwrap();
@@ -121,7 +121,7 @@ fn an_owner_with_a_new_disk_learns_of_its_duplicates_however_late() {
 /// The third owner has one of two duplicates, and a record that lists both. All other disks are
 /// lost.
 #[test]
-fn a_duplicate_that_is_lost_with_all_disks_reserves_no_rights() {
+fn a_duplicate_that_is_lost_with_all_disks_withholds_no_rights() {
     for kept in [0, 1] {
         let mut owners = synced();
         let copies = [0, 1].map(|at: usize| change(&mut owners[at], 1, 9).unwrap());

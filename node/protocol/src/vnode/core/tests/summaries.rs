@@ -94,8 +94,8 @@ fn a_summary_names_only_durable_events() {
 }
 
 #[test]
-fn an_add_stays_reserved_after_recovery_from_a_summary() {
-    assert_catches(Mutant::SummaryForgetsReserved, || {
+fn an_add_stays_withheld_after_recovery_from_a_summary() {
+    assert_catches(Mutant::SummaryForgetsWithheld, || {
         let mut owners = NODES.map(Owner::new);
         exchange_clocks(&mut owners);
         let owner = &mut owners[0];

@@ -24,7 +24,7 @@ use ring::NodeId;
 /// The remaining work on the duplicates of an operation.
 #[derive(Debug, Default)]
 pub(crate) struct DuplicatesLeft {
-    /// This node's adds that were reserved as duplicates, but count because the winner is lost.
+    /// This node's adds that were withheld as duplicates, but count because the winner is lost.
     pub released: Vec<(RowKey, Dot)>,
     /// The duplicates that this node made.
     pub own: Vec<OwnDuplicate>,
@@ -88,13 +88,13 @@ impl OwnRights<'_> {
         let node = self.counters.node;
         let ledger = self.ledger(&duplicate.counter)?;
         let amount = duplicate.amount.unsigned_abs();
-        // Refund a duplicate spend. Spend a duplicate add, without touching other reservations.
+        // Refund a duplicate spend. Spend a duplicate add, without touching other withheld adds.
         if duplicate.amount < 0 {
             return Ok(ledger.add(node, amount).ok());
         }
         let row = self.row(&duplicate.counter);
-        let reserved = &self.counters.reserved;
-        let others = reserved.amount(&row, Some(dot), self.clocks.seen);
+        let withheld = &self.counters.withheld;
+        let others = withheld.amount(&row, Some(dot), self.clocks.seen);
         let left = ledger.rights_of(node).saturating_sub(others);
         let rights = ledger.spend(node, amount).ok();
         Ok(rights.filter(|_| amount <= left))
@@ -120,7 +120,7 @@ impl OwnRights<'_> {
     }
 
     /// Returns the winner for release if this node made it and has trimmed its log entry. Trimming
-    /// normally releases an add, but this add may have stayed reserved as a duplicate.
+    /// normally releases an add, but this add may have stayed withheld as a duplicate.
     fn released_at_last(&self, increment: &Increment, counting: Dot) -> Option<(RowKey, Dot)> {
         let is_own = counting.actor.node == self.counters.node;
         let is_trimmed = self.clocks.unlogged.contains(counting);

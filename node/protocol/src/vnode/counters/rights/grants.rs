@@ -21,7 +21,7 @@ pub(crate) struct Shortage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Holder {
     pub node: NodeId,
-    /// Includes reserved rights, and any that the owner can inherit.
+    /// Includes withheld rights, and any that the owner can inherit.
     pub rights: u64,
     /// The total that the owner has granted to this node so far.
     pub granted: u64,

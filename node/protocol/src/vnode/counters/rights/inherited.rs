@@ -61,8 +61,8 @@ impl OwnRights<'_> {
         let former = ledger.nodes().filter(move |node| !is_owner(*node));
         let left = former.filter_map(|node| {
             let row = counter.row(Leaf::Rights, &bounded::part(node));
-            let reserved = self.counters.reserved.amount(&row, None, self.clocks.seen);
-            let amount = ledger.rights_of(node).saturating_sub(reserved);
+            let withheld = self.counters.withheld.amount(&row, None, self.clocks.seen);
+            let amount = ledger.rights_of(node).saturating_sub(withheld);
             (amount > 0 && !self.has_logged(node)).then_some((node, amount))
         });
         left.collect::<Vec<_>>().into_iter()

@@ -14,13 +14,13 @@
 //! the version that the total replaced (`Vnode::lacks_increments`). So an owner with a total also
 //! has all events in that total, and their records.
 //!
-//! *Added rights are reserved at first* (`reserved`). An add that was retried through another
+//! *Added rights are withheld at first* (`withheld`). An add that was retried through another
 //! coordinator would create its rights twice. So the node neither spends nor grants new rights
 //! until every owner is fully synced and holds the add durably, and this vnode has all events that
 //! the owners had by then. From then on every owner recognises a retry, and any earlier duplicate
 //! is known here. (An owner that is not fully synced may have lost its own duplicate, which a third
 //! owner still has.) Among duplicates, only the smallest dot is ever released. So a node's add is
-//! reserved while still in the event log, or while known to be a duplicate. Every owner keeps the
+//! withheld while still in the event log, or while known to be a duplicate. Every owner keeps the
 //! record of a duplicate add until that add is taken back.
 //!
 //! *A duplicate is taken back once, by the node that made it* (`duplicates`). The node spends a
@@ -38,7 +38,7 @@
 //!
 //! *The first owner inherits the rights of a node that has left* (`inherited`).
 //!
-//! *A waiting spend speeds up the release of reserved rights.* Normally the release happens when
+//! *A waiting spend speeds up the release of withheld rights.* Normally the release happens when
 //! the add is trimmed from the log, within about 3 s. For a waiting spend, the vnode manager has
 //! every owner sync the add and report its clock. Then the same rules apply
 //! (`Vnode::release_added`).
@@ -52,7 +52,7 @@ mod even_out;
 mod grants;
 mod inherited;
 mod own;
-mod reserved;
+mod withheld;
 
 use std::collections::BTreeSet;
 
@@ -65,8 +65,8 @@ use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, bounded};
 use crdt::{Dot, OpId};
 use even_out::Uneven;
-use reserved::Reserved;
 use ring::NodeId;
+use withheld::Withheld;
 
 pub(crate) use duplicates::has_orphaned_duplicate;
 pub(crate) use grants::{Holder, Shortage};
@@ -79,7 +79,7 @@ pub(crate) struct BoundedCounters {
     /// The vnode's node, which has one row in each counter.
     node: u64,
     pub(crate) first_clocks: FirstClocks,
-    reserved: Reserved,
+    withheld: Withheld,
     pub(crate) uneven: Uneven,
     /// The owner that inherits the rights of former owners. `None` while the owners change.
     pub(crate) first_owner: Option<NodeId>,
@@ -94,12 +94,12 @@ pub(crate) struct BoundedCounters {
 }
 
 impl BoundedCounters {
-    /// Starts with nothing reserved. Recovery then passes the logged events to [`Self::observe`].
+    /// Starts with nothing withheld. Recovery then passes the logged events to [`Self::observe`].
     pub(crate) fn new(node: NodeId) -> Self {
         Self {
             node: node.0,
             first_clocks: FirstClocks::default(),
-            reserved: Reserved::default(),
+            withheld: Withheld::default(),
             uneven: Uneven::default(),
             first_owner: None,
             heard_as_first_owner: Filling::default(),
@@ -109,7 +109,7 @@ impl BoundedCounters {
         }
     }
 
-    /// Completes recovery by reserving the duplicate adds that the records list.
+    /// Completes recovery by withholding the duplicate adds that the records list.
     pub(crate) fn recover(
         mut self,
         records: &Records,
@@ -118,7 +118,7 @@ impl BoundedCounters {
         let stage = Stage::new(source);
         for id in records.duplicates.operations() {
             if let Some(record) = records.get(id, &stage)? {
-                self.reserve_duplicates(id, &record);
+                self.withhold_duplicates(id, &record);
                 if increments_of(&record).next().is_some() {
                     self.duplicates_at_start.insert(id);
                 }
@@ -133,14 +133,14 @@ impl BoundedCounters {
         self.changes
     }
 
-    /// Returns true if any add is still reserved.
-    pub(crate) fn has_reserved(&self) -> bool {
-        !self.reserved.is_empty()
+    /// Returns true if any add is still withheld.
+    pub(crate) fn has_withheld(&self) -> bool {
+        !self.withheld.is_empty()
     }
 
-    /// Returns the dots of this node's reserved adds.
-    pub(crate) fn own_reserved(&self) -> DotSet {
-        let own = self.reserved.all_events();
+    /// Returns the dots of this node's withheld adds.
+    pub(crate) fn own_withheld(&self) -> DotSet {
+        let own = self.withheld.all_events();
         own.filter(|dot| dot.actor.node == self.node).collect()
     }
 
@@ -149,8 +149,8 @@ impl BoundedCounters {
         self.changes += u64::from(row.leaf() == Leaf::Rights);
     }
 
-    /// Updates the reservations for a new event: reserves an add by this node, or drops the
-    /// reservation of a duplicate that was taken back. Also queues the counter for balancing.
+    /// Updates the withheld rights for a new event: withholds an add by this node, or releases a
+    /// duplicate that was taken back. Also queues the counter for balancing.
     pub(crate) fn observe(&mut self, event: &Event) {
         if event.row.leaf() != Leaf::Rights {
             return;
@@ -158,7 +158,7 @@ impl BoundedCounters {
         self.uneven.insert(event.row.prefix());
         match event.operation.map(|operation| operation.effect) {
             Some(Effect::Increment(amount)) if self.is_own(event) => {
-                self.reserved.insert(event.row.clone(), event.dot, amount);
+                self.withheld.insert(event.row.clone(), event.dot, amount);
             }
             Some(Effect::TakenBack(application)) => self.release(&event.row, application.dot),
             Some(
@@ -168,9 +168,9 @@ impl BoundedCounters {
         }
     }
 
-    /// Reserves an operation's duplicate adds until they are taken back. Works from the record,
+    /// Withholds an operation's duplicate adds until they are taken back. Works from the record,
     /// since the events may have been trimmed from the log.
-    pub(crate) fn reserve_duplicates(&mut self, id: OpId, record: &Record) {
+    pub(crate) fn withhold_duplicates(&mut self, id: OpId, record: &Record) {
         self.forget_operation(id, record);
         for increment in increments_of(record) {
             let counter = increment.row.prefix();
@@ -180,7 +180,7 @@ impl BoundedCounters {
                     self.release(&row, duplicate);
                 } else {
                     let amount = increment.amount;
-                    self.reserved.insert(row.clone(), duplicate, amount);
+                    self.withheld.insert(row.clone(), duplicate, amount);
                     self.counting_twice.insert((counter.clone(), id));
                 }
             }
@@ -226,7 +226,7 @@ impl BoundedCounters {
         }
     }
 
-    /// Drops the reservations of an operation's duplicates, because their counter is gone.
+    /// Releases an operation's duplicates, because their counter is gone.
     pub(crate) fn release_duplicates(&mut self, record: &Record) {
         for increment in increments_of(record) {
             let counter = increment.row.prefix();
@@ -237,9 +237,9 @@ impl BoundedCounters {
         }
     }
 
-    /// Ends the reservation of the add `dot`, if any.
+    /// Releases the add `dot`, if it is withheld.
     pub(crate) fn release(&mut self, row: &RowKey, dot: Dot) {
-        if self.reserved.remove(row, dot) {
+        if self.withheld.remove(row, dot) {
             self.changes += 1;
             self.uneven.insert(row.prefix());
         }

@@ -68,7 +68,7 @@ impl<'a> OwnRights<'a> {
         ledger.map_err(|error| SourceError::senseless(&from, error))
     }
 
-    /// Returns the amount that this node may spend or grant now: its rights minus reserved adds.
+    /// Returns the amount that this node may spend or grant now: its rights minus withheld adds.
     pub(crate) fn spendable(&self, counter: &KeyPrefix) -> Result<u64, SourceError> {
         Ok(self.spendable_of(&self.ledger(counter)?, counter))
     }
@@ -77,8 +77,8 @@ impl<'a> OwnRights<'a> {
         let rights = ledger.rights_of(self.counters.node);
         mutant!(AddedSpendableAtOnce => return rights);
         let row = self.row(counter);
-        let reserved = self.counters.reserved.amount(&row, None, self.clocks.seen);
-        rights.saturating_sub(reserved)
+        let withheld = self.counters.withheld.amount(&row, None, self.clocks.seen);
+        rights.saturating_sub(withheld)
     }
 
     /// Returns the node's rights after adding `amount`, or after spending if `amount` is negative.
@@ -117,12 +117,12 @@ impl<'a> OwnRights<'a> {
         }))
     }
 
-    /// Returns this node's reserved adds to `counter` that are still logged. Any other reserved add
+    /// Returns this node's withheld adds to `counter` that are still logged. Any other withheld add
     /// is a duplicate, and is not to be released.
-    pub(crate) fn reserved_events(&self, counter: &KeyPrefix) -> DotSet {
+    pub(crate) fn withheld_events(&self, counter: &KeyPrefix) -> DotSet {
         let mut logged = DotSet::default();
         let row = self.row(counter);
-        let events = self.counters.reserved.events(&row);
+        let events = self.counters.withheld.events(&row);
         events
             .filter(|&dot| self.clocks.is_logged(dot))
             .for_each(|dot| logged.insert(dot));
@@ -131,7 +131,7 @@ impl<'a> OwnRights<'a> {
 
     /// Returns true if an event that every owner holds durably may be trimmed from the log.
     ///
-    /// Trimming releases reserved rights. So this node's increment stays until any duplicate would
+    /// Trimming releases withheld rights. So this node's increment stays until any duplicate would
     /// be known here, and for as long as the increment itself has to be taken back.
     pub(crate) fn may_forget(&self, event: &Event, records: &Records) -> Result<bool, SourceError> {
         let operation = event.operation.filter(|_| self.counters.is_own(event));
