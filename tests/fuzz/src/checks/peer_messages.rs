@@ -15,8 +15,8 @@ use crdt::{Clock, Context, OpId};
 use protocol::messages::codec::{decode, decode_reply, encode};
 use protocol::messages::{
     Absorb, Again, CompareKeys, ConsentRequest, CopyJournal, Cursor, EntryRange, Examine,
-    Fingerprint, Grant, GroupReply, Kept, KeyGroup, KeyedRow, PageLimit, PeerReply, PeerRequest,
-    Pull, PullKey, Range, ReadRows, Refusal, Relay, Replicate, Selection, StrongCall,
+    Fingerprint, GiftRequest, GroupReply, Kept, KeyGroup, KeyedRow, PageLimit, PeerReply,
+    PeerRequest, Pull, PullKey, Range, ReadRows, Refusal, Relay, Replicate, Selection, StrongCall,
     StrongCommand, Sync, Vote,
 };
 use protocol::storage::{Source, Table, decode_keyed};
@@ -112,7 +112,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerRequest::Read(_)
             | PeerRequest::CompareKeys(_)
             | PeerRequest::Repair { .. }
-            | PeerRequest::Grant(_)
+            | PeerRequest::Rights(_)
             | PeerRequest::Compare(_)
             | PeerRequest::Pull(_)
             | PeerRequest::PullKey(_)
@@ -358,7 +358,7 @@ fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
             vnode,
             prefix: prefix.clone(),
         },
-        PeerRequest::Grant(Grant {
+        PeerRequest::Rights(GiftRequest {
             vnode,
             prefix,
             lacking: 3,

@@ -49,18 +49,18 @@ impl CounterRun {
         Ok(())
     }
 
-    /// Checks that an idle counter stops granting rights and writing, and that its rights are
+    /// Checks that an idle counter stops giving rights and writing, and that its rights are
     /// spread.
     fn check_idle(&mut self) -> Result<(), String> {
         let written = |run: &Self| run.nodes.iter().map(|node| node.written).sum::<usize>();
         let before = written(self);
-        let granted = self.coverage.granted;
+        let given = self.coverage.given;
         self.settle(ROUNDS);
-        if (written(self), self.coverage.granted) != (before, granted) {
+        if (written(self), self.coverage.given) != (before, given) {
             let after = written(self);
-            let granted = self.coverage.granted - granted;
+            let given = self.coverage.given - given;
             return Err(format!(
-                "the idle counter wrote {} keys and granted rights {granted} times",
+                "the idle counter wrote {} keys and gave rights {given} times",
                 after - before
             ));
         }

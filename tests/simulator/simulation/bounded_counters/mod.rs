@@ -31,7 +31,7 @@ fn no_more_is_spent_than_was_added_on_a_faulty_network() {
         time_jumps: false,
         event_log_bytes: u64::MAX,
     });
-    assert!(coverage.spent > 0 && coverage.refused > 0 && coverage.granted > 0);
+    assert!(coverage.spent > 0 && coverage.refused > 0 && coverage.given > 0);
     assert!(coverage.duplicates > 0 && coverage.cancelled > 0 && coverage.cuts > 0);
 }
 

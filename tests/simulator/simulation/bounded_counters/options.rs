@@ -20,7 +20,7 @@ pub(crate) struct CounterCoverage {
     pub(crate) out_of_reach: u64,
     pub(crate) not_synced: u64,
     pub(crate) duplicates: u64,
-    pub(crate) granted: u64,
+    pub(crate) given: u64,
     pub(crate) cancelled: u64,
     pub(crate) cuts: u64,
     pub(crate) cut_logs: u64,
@@ -39,7 +39,7 @@ impl CounterCoverage {
         self.out_of_reach += other.out_of_reach;
         self.not_synced += other.not_synced;
         self.duplicates += other.duplicates;
-        self.granted += other.granted;
+        self.given += other.given;
         self.cancelled += other.cancelled;
         self.cuts += other.cuts;
         self.cut_logs += other.cut_logs;

@@ -315,7 +315,7 @@ impl CounterRun {
             for change in &replicate.changes {
                 match change.event.operation.map(|operation| operation.effect) {
                     Some(Effect::TakenBack(_)) => self.coverage.cancelled += 1,
-                    None => self.coverage.granted += 1,
+                    None => self.coverage.given += 1,
                     Some(_) => {}
                 }
             }

@@ -44,8 +44,12 @@ impl fmt::Display for RequestSummary<'_> {
                 ranges(&again.dots, f)
             }
             PeerRequest::Read(read) => write!(f, "read of {:?}", read.vnode.partition),
-            PeerRequest::Grant(grant) => {
-                write!(f, "{} rights of {:?}", grant.lacking, grant.vnode.partition)
+            PeerRequest::Rights(request) => {
+                write!(
+                    f,
+                    "{} rights of {:?}",
+                    request.lacking, request.vnode.partition
+                )
             }
             PeerRequest::Repair { vnode, .. } => write!(f, "repair of {:?}", vnode.partition),
             PeerRequest::Compare(prints) => write!(f, "compare {} clocks", prints.len()),

@@ -10,7 +10,7 @@
 //! | [`ReadRows`] | [`PeerReply::Rows`] | read |
 //! | [`CompareKeys`] | [`PeerReply::KeysCompared`] | read of many keys: clocks, or else versions |
 //! | [`PeerRequest::Repair`] | [`PeerReply::Acked`] | read repair: pull the key from the sender |
-//! | [`Grant`] | [`PeerReply::Acked`] | bounded counter: asks for rights to spend |
+//! | [`GiftRequest`] | [`PeerReply::Acked`] | bounded counter: asks for rights to spend |
 //! | [`PeerRequest::Compare`] | [`PeerReply::Differences`] | dot pull, step 1: compares clocks |
 //! | [`Pull`] | [`PeerReply::Pulled`] | dot pull, step 2: the rows of missing dots |
 //! | [`PullKey`] | [`PeerReply::Pulled`] | the rows of all missing dots of one key |
@@ -93,7 +93,8 @@ pub enum PeerRequest {
         prefix: KeyPrefix,
     },
     /// Asks for rights to spend from a bounded counter.
-    Grant(Grant),
+    #[serde(rename = "Grant")]
+    Rights(GiftRequest),
     /// Compares clocks by their fingerprints.
     Compare(Vec<Fingerprint>),
     /// Asks for the rows of missing dots.
@@ -276,10 +277,10 @@ pub struct Relay {
     pub needed: usize,
 }
 
-/// Asks for rights to spend from a bounded counter. Granted rights arrive as a change to the
-/// grantor's row.
+/// Asks for rights to spend from a bounded counter. Given rights arrive as a change to the
+/// giver's row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Grant {
+pub struct GiftRequest {
     pub vnode: VnodeId,
     /// The counter.
     #[serde(with = "encoded")]

@@ -118,7 +118,7 @@ fn has_passed(deadline: Time, now: Time) -> bool {
 fn serves_only_its_sender(request: &PeerRequest) -> bool {
     match request {
         PeerRequest::Read(_)
-        | PeerRequest::Grant(_)
+        | PeerRequest::Rights(_)
         | PeerRequest::Compare(_)
         | PeerRequest::Pull(_)
         | PeerRequest::PullKey(_)

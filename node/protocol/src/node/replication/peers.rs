@@ -351,7 +351,7 @@ pub(crate) enum Purpose {
     /// To pull the events that a confirmation is waiting for.
     Again(Box<WaitingRequest>),
     /// To get rights of a bounded counter.
-    Grant(VnodeId, KeyPrefix),
+    Rights(VnodeId, KeyPrefix),
     /// To make an owner sync this node's additions to a bounded counter of this vnode.
     Sync(VnodeId),
     /// To compare the content of a vnode.
@@ -423,7 +423,7 @@ impl Purpose {
             Self::Compare
             | Self::Spread
             | Self::Forward(..)
-            | Self::Grant(..)
+            | Self::Rights(..)
             | Self::Sync(_)
             | Self::Again(_)
             | Self::Scrub(_)

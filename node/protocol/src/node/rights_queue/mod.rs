@@ -1,4 +1,4 @@
-//! Writes and grants that wait for rights of a bounded counter.
+//! Writes and gifts that wait for rights of a bounded counter.
 //!
 //! ```text
 //!   this node has too few rights   the request waits while more are sought (`search`, `release`)
@@ -15,7 +15,7 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::base::messages::{Grant, PeerReply, Refusal};
+use crate::base::messages::{GiftRequest, PeerReply, Refusal};
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, ClientWrite, Output, Pending, WriteError};
 use crate::node::lifecycle::Vnodes;
@@ -46,10 +46,10 @@ enum Work {
     /// A client's write.
     Spend(ClientWrite),
     /// Rights for another owner, which made this call.
-    Grant {
+    Gift {
         from: NodeId,
         call: u64,
-        grant: Grant,
+        gift: GiftRequest,
     },
 }
 
@@ -75,7 +75,7 @@ impl RightsRequest {
     fn pending(&self) -> Pending {
         match &self.work {
             Work::Spend(spend) => Pending::Write(spend.ticket),
-            Work::Grant { from, call, .. } => Pending::Request(*from, *call),
+            Work::Gift { from, call, .. } => Pending::Request(*from, *call),
         }
     }
 }
@@ -184,16 +184,16 @@ impl RightsHandler<'_> {
     }
 
     /// Answers another owner that lacks rights, now or when this node has some to spare.
-    pub(crate) fn handle_grant(
+    pub(crate) fn handle_rights_request(
         &mut self,
         from: NodeId,
         call: u64,
-        grant: Grant,
+        gift: GiftRequest,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
         let request = RightsRequest {
-            vnode: grant.vnode,
-            work: Work::Grant { from, call, grant },
+            vnode: gift.vnode,
+            work: Work::Gift { from, call, gift },
             deadline: deadline(batch.now.time, Time::NEVER),
         };
         let waiting = self.try_request(request, batch)?;
@@ -273,17 +273,17 @@ impl RightsHandler<'_> {
                         .write(id, &spend.command, spend.durability, batch)?;
                 self.answer_spend(id, spend, result, deadline, batch)?
             }
-            Work::Grant { from, call, grant } => {
-                let retry_at = self.release_for_owner(grant, batch)?;
+            Work::Gift { from, call, gift } => {
+                let retry_at = self.release_for_owner(gift, batch)?;
                 let retry_at = retry_at.filter(|_| self.queue.may_wait(deadline, batch.now.time));
                 if retry_at.is_none() {
                     let to = *from;
                     let call = *call;
-                    let reply = self.grant(to, grant, batch)?;
+                    let reply = self.give(to, gift, batch)?;
                     batch.outputs.push(Output::Answer { to, call, reply });
                 }
                 retry_at.map(|retry_at| KnownShortage {
-                    counter: (grant.vnode, grant.prefix.clone()),
+                    counter: (gift.vnode, gift.prefix.clone()),
                     has_none: false,
                     retry_at,
                 })
@@ -350,32 +350,29 @@ impl RightsHandler<'_> {
         }))
     }
 
-    /// Grants spare rights to the owner `to`, and replicates the grant.
-    fn grant(
+    /// Gives spare rights to the owner `to`, and replicates the gift.
+    fn give(
         &mut self,
         to: NodeId,
-        grant: &Grant,
+        gift: &GiftRequest,
         batch: &mut Batch<'_>,
     ) -> Result<PeerReply, SourceError> {
         let hlc = self.hlc.stamp(batch.now.wall_ms);
-        let granted = self.vnodes.change(
-            grant.vnode,
-            &self.config.limits,
-            batch,
-            |vnode, _, stage| {
-                vnode
-                    .rights_writer()
-                    .grant(hlc, &grant.prefix, to, grant.lacking, stage)
-            },
-        )?;
-        let granted = match granted {
-            Ok(granted) => granted,
+        let given =
+            self.vnodes
+                .change(gift.vnode, &self.config.limits, batch, |vnode, _, stage| {
+                    vnode
+                        .rights_writer()
+                        .give(hlc, &gift.prefix, to, gift.lacking, stage)
+                })?;
+        let given = match given {
+            Ok(given) => given,
             Err(refusal) => return Ok(PeerReply::Refused(refusal)),
         };
-        log_rights(granted.as_slice(), batch);
-        batch.touched.push(grant.vnode);
+        log_rights(given.as_slice(), batch);
+        batch.touched.push(gift.vnode);
         self.replication()
-            .spread(grant.vnode, granted.as_slice(), batch);
+            .spread(gift.vnode, given.as_slice(), batch);
         Ok(PeerReply::Acked)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   this node                another owner
-//!   Grant(lacking)  ------>  grants by its own row, which is replicated like any write
+//!   Rights(lacking) ------>  gives by its own row, which is replicated like any write
 //!                   <------  Acked
 //!   PullKey         ------>  brings that row for certain, if it has not come yet
 //! ```
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::base::keys::KeyPrefix;
-use crate::base::messages::{Grant, PeerReply, PeerRequest};
+use crate::base::messages::{GiftRequest, PeerReply, PeerRequest};
 use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replication::Purpose;
@@ -43,9 +43,9 @@ pub(super) struct Searches {
 #[derive(Debug, Default)]
 pub(super) struct Search {
     calls: Calls,
-    /// Each owner's total grants to this node when last asked. An owner whose total has not changed
+    /// Each owner's total gifts to this node when last asked. An owner whose total has not changed
     /// since then has nothing to spare.
-    granted: BTreeMap<NodeId, u64>,
+    given: BTreeMap<NodeId, u64>,
     pub(super) release: Release,
 }
 
@@ -122,7 +122,7 @@ impl Search {
                 }
                 None => {
                     let lacking = shortage.lacking.saturating_sub(plan.expected);
-                    let has_nothing = self.granted.get(&holder.node) == Some(&holder.granted);
+                    let has_nothing = self.given.get(&holder.node) == Some(&holder.given);
                     if lacking == 0 || has_nothing || !is_responsive(holder.node) {
                         continue;
                     }
@@ -174,7 +174,7 @@ impl RightsHandler<'_> {
             if plan.expected >= shortage.lacking {
                 return plan.retry_at;
             }
-            // Grants will not cover the shortage, so also release this node's withheld rights.
+            // Gifts will not cover the shortage, so also release this node's withheld rights.
             let released_at = handler.release_added(&counter, &mut search.release, batch);
             plan.retry_at.into_iter().chain(released_at).min()
         });
@@ -186,20 +186,23 @@ impl RightsHandler<'_> {
     }
 
     /// Releases withheld rights to satisfy another owner's request. Returns when to retry the
-    /// grant; `None` if there are enough rights already, or no more are available.
+    /// request; `None` if there are enough rights already, or no more are available.
     pub(super) fn release_for_owner(
         &mut self,
-        grant: &Grant,
+        request: &GiftRequest,
         batch: &mut Batch<'_>,
     ) -> Result<Option<Time>, SourceError> {
-        let Some(vnode) = self.vnodes.get_mut(&grant.vnode) else {
+        let Some(vnode) = self.vnodes.get_mut(&request.vnode) else {
             return Ok(None);
         };
-        vnode.note_uneven(&grant.prefix);
-        let spendable = vnode.state().rights(&batch.stage).spendable(&grant.prefix);
-        let spendable = self.vnodes.checked(grant.vnode, spendable)?;
-        if spendable.is_ok_and(|spendable| spendable < grant.lacking) {
-            let counter = (grant.vnode, grant.prefix.clone());
+        vnode.note_uneven(&request.prefix);
+        let spendable = vnode
+            .state()
+            .rights(&batch.stage)
+            .spendable(&request.prefix);
+        let spendable = self.vnodes.checked(request.vnode, spendable)?;
+        if spendable.is_ok_and(|spendable| spendable < request.lacking) {
+            let counter = (request.vnode, request.prefix.clone());
             return Ok(self.with_search(&counter, |handler, search| {
                 handler.release_added(&counter, &mut search.release, batch)
             }));
@@ -237,24 +240,24 @@ impl RightsHandler<'_> {
         unresponsive.extend(&plan.unresponsive);
         for &(holder, lacking) in &plan.ask {
             debug_assert!(lacking > 0, "owners are asked only for missing rights");
-            let grant = Grant {
+            let request = GiftRequest {
                 vnode: *id,
                 prefix: prefix.clone(),
                 lacking,
             };
-            let purpose = Purpose::Grant(*id, prefix.clone());
+            let purpose = Purpose::Rights(*id, prefix.clone());
             let tag = self
                 .peers
-                .call(holder.node, purpose, PeerRequest::Grant(grant), batch);
+                .call(holder.node, purpose, PeerRequest::Rights(request), batch);
             search.calls.insert(tag, (holder.node, now));
-            search.granted.insert(holder.node, holder.granted);
+            search.given.insert(holder.node, holder.given);
         }
         plan
     }
 
-    /// Handles the end of a request for rights. The granting owner replicates its row without
+    /// Handles the end of a request for rights. The giving owner replicates its row without
     /// retries, so this node also pulls the key.
-    pub(crate) fn handle_granted(
+    pub(crate) fn handle_rights_reply(
         &mut self,
         from: NodeId,
         id: VnodeId,
@@ -314,7 +317,7 @@ mod tests {
         let holders = (1..).zip(rights).map(|(node, &rights)| Holder {
             node: NodeId(node),
             rights,
-            granted: 0,
+            given: 0,
         });
         Shortage {
             counter: KeyPrefix::new(3, Token(7), BucketId(9), b"k", b""),
@@ -357,9 +360,9 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_that_granted_nothing_since_it_was_asked_has_nothing_to_spare() {
+    fn an_owner_that_gave_nothing_since_it_was_asked_has_nothing_to_spare() {
         let mut search = Search::default();
-        search.granted.insert(NodeId(1), 0);
+        search.given.insert(NodeId(1), 0);
         assert_eq!(
             asked(&search, Duration::ZERO, &shortage(5, &[7, 6])),
             [(2, 5)]

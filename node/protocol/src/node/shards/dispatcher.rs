@@ -239,7 +239,7 @@ fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
         PeerRequest::Relay(relay) => relay.replicate.vnode,
         PeerRequest::Again(again) => again.vnode,
         PeerRequest::Keep(kept) => kept.vnode(),
-        PeerRequest::Grant(grant) => grant.vnode,
+        PeerRequest::Rights(request) => request.vnode,
         PeerRequest::Consent(request) => request.vnode,
         PeerRequest::Absorb(absorb) => absorb.vnode,
         PeerRequest::Read(read) => read.vnode,

@@ -209,8 +209,8 @@ impl VnodeManager {
                 reports: &self.reports,
                 limits,
                 conditions: &conditions,
-                // Rights collected for a waiting spend must not be granted away again.
-                grantees: (!self.rights_queue.is_waiting_in(id)).then_some(&reachable),
+                // Rights collected for a waiting spend must not be given away again.
+                takers: (!self.rights_queue.is_waiting_in(id)).then_some(&reachable),
             };
             let absence = is_any_absent
                 .then(|| (self.peers).absence_among(&self.vnodes.other_owners(id), batch.now));

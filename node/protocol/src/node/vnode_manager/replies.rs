@@ -99,9 +99,9 @@ impl VnodeManager {
                 self.anti_entropy().handle_run(*id, call, *run, batch)?;
             }
             (Purpose::Spread, Some(_)) => {}
-            (Purpose::Grant(id, prefix), reply) => {
+            (Purpose::Rights(id, prefix), reply) => {
                 self.rights()
-                    .handle_granted(from, *id, prefix, reply.as_ref(), batch);
+                    .handle_rights_reply(from, *id, prefix, reply.as_ref(), batch);
             }
             (Purpose::Sync(id), reply) => {
                 self.rights()
@@ -177,7 +177,7 @@ impl VnodeManager {
             | Purpose::Spread
             | Purpose::Forward(..)
             | Purpose::Again(_)
-            | Purpose::Grant(..)
+            | Purpose::Rights(..)
             | Purpose::Sync(_)
             | Purpose::Strong(..)
             | Purpose::Confirm(..)

@@ -77,7 +77,7 @@ impl VnodeManager {
             PeerRequest::Relay(_)
             | PeerRequest::Intent(..)
             | PeerRequest::Strong(..)
-            | PeerRequest::Grant(_)
+            | PeerRequest::Rights(_)
             | PeerRequest::Repair { .. }
             | PeerRequest::Compare(_)
             | PeerRequest::Pull(_)
@@ -116,8 +116,9 @@ impl VnodeManager {
                     .replication()
                     .confirm_for_peer(from, call, &again, batch));
             }
-            PeerRequest::Grant(grant) => {
-                self.rights().handle_grant(from, call, grant, batch)?;
+            PeerRequest::Rights(request) => {
+                self.rights()
+                    .handle_rights_request(from, call, request, batch)?;
                 return Ok(None);
             }
             PeerRequest::Strong(id, request) => {

@@ -91,9 +91,9 @@ pub(crate) struct RightsWriter<'a> {
 }
 
 impl RightsWriter<'_> {
-    /// Grants rights to the owner `to`, which is short by `lacking`. Returns the grant's event, or
-    /// `None` if nothing was granted.
-    pub(crate) fn grant(
+    /// Gives rights to the owner `to`, which is short by `lacking`. Returns the gift's event, or
+    /// `None` if nothing was given.
+    pub(crate) fn give(
         &mut self,
         hlc: Hlc,
         counter: &KeyPrefix,
@@ -105,9 +105,9 @@ impl RightsWriter<'_> {
         if !self.state.rows.owns(&row) || self.state.rows.clears.is_dropped(&row) {
             return Ok(None);
         }
-        let granted = self.state.rights(stage).granted(counter, to, lacking)?;
-        let granted = granted.map(|rights| self.write_rights(hlc, counter, &rights, None, stage));
-        granted.transpose()
+        let given = self.state.rights(stage).after_gift(counter, to, lacking)?;
+        let given = given.map(|rights| self.write_rights(hlc, counter, &rights, None, stage));
+        given.transpose()
     }
 
     /// Tops up the `reachable` owners towards an equal part of the rights, in each counter marked
@@ -119,9 +119,9 @@ impl RightsWriter<'_> {
         reachable: &BTreeSet<NodeId>,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
-        let mut grants = Vec::new();
+        let mut gifts = Vec::new();
         if !self.state.has_uneven_rights() {
-            return Ok(grants);
+            return Ok(gifts);
         }
         for counter in self.state.counters.uneven.take() {
             if self.state.rows.clears.dropped.has_key(counter.as_bytes()) {
@@ -129,13 +129,13 @@ impl RightsWriter<'_> {
             }
             for Inheritance { node, rights } in self.state.rights(stage).inherited(&counter)? {
                 let row = counter.row(Leaf::Rights, &part(node));
-                grants.push(self.write_rights_of(hlc, &row, &rights, None, stage)?);
+                gifts.push(self.write_rights_of(hlc, &row, &rights, None, stage)?);
             }
             if let Some(rights) = self.state.rights(stage).evened_out(&counter, reachable)? {
-                grants.push(self.write_rights(hlc, &counter, &rights, None, stage)?);
+                gifts.push(self.write_rights(hlc, &counter, &rights, None, stage)?);
             }
         }
-        Ok(grants)
+        Ok(gifts)
     }
 
     /// Reverts this node's duplicate applications of operation `id`, once every owner holds both

@@ -22,8 +22,8 @@ pub(crate) struct Round<'a> {
     pub(crate) reports: &'a FinishedReports,
     pub(crate) limits: &'a Limits,
     pub(crate) conditions: &'a Conditions,
-    /// The owners to which rights may be granted. `None` if the vnode must keep its rights.
-    pub(crate) grantees: Option<&'a BTreeSet<NodeId>>,
+    /// The owners to which rights may be given. `None` if the vnode must keep its rights.
+    pub(crate) takers: Option<&'a BTreeSet<NodeId>>,
 }
 
 /// The result of a job, or the sum over all jobs of a round.
@@ -298,10 +298,10 @@ fn update_summary(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -
 }
 
 fn even_out_rights(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobResult {
-    let Some(grantees) = round.grantees else {
+    let Some(takers) = round.takers else {
         return Ok(Cleaned::default());
     };
-    let made = (vnode.rights_writer()).even_out_rights(round.hlc, grantees, stage)?;
+    let made = (vnode.rights_writer()).even_out_rights(round.hlc, takers, stage)?;
     Ok(Cleaned {
         has_more: vnode.state.has_uneven_rights(),
         ..Cleaned::of_events(made)

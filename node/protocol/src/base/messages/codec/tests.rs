@@ -7,9 +7,9 @@ use crate::base::event::{Effect, Event, Operation};
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::codec::{MessageError, decode, encode};
 use crate::base::messages::{
-    Absorb, Again, Bundle, Change, Cursor, Difference, Differences, Examine, Examined, Fingerprint,
-    Grant, KeyedRecord, KeyedRow, Page, PeerReply, PeerRequest, Pull, PullKey, Pulled, Range,
-    ReadRows, Refusal, Relay, Replicate, RowsRead, Selection, Sync,
+    Absorb, Again, Bundle, Change, ConsentRequest, Cursor, Difference, Differences, Examine,
+    Examined, Fingerprint, GiftRequest, KeyedRecord, KeyedRow, Page, PeerReply, PeerRequest, Pull,
+    PullKey, Pulled, Range, ReadRows, Refusal, Relay, Replicate, RowsRead, Selection, Sync,
 };
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -159,7 +159,7 @@ fn requests() -> Vec<PeerRequest> {
             vnode,
             prefix: prefix(),
         },
-        PeerRequest::Grant(Grant {
+        PeerRequest::Rights(GiftRequest {
             vnode,
             prefix: prefix(),
             lacking: 3,
@@ -316,6 +316,21 @@ fn the_encoding_of_version_1_is_stable() {
     expected.extend_from_slice(&[2, 1, 1, 3, 0]);
     expected.extend_from_slice(&[0xc4, 2, 1, 0]);
     assert_eq!(encode(&PeerRequest::Pull(pull)).unwrap(), expected);
+}
+
+#[test]
+fn requests_keep_the_names_that_earlier_releases_know() {
+    let rights = PeerRequest::Rights(GiftRequest {
+        vnode: VNODE,
+        prefix: prefix(),
+        lacking: 1,
+    });
+    let consent = PeerRequest::Consent(ConsentRequest {
+        vnode: VNODE,
+        number: 1,
+    });
+    assert!(encode(&rights).unwrap().starts_with(b"\x01\x81\xa5Grant"));
+    assert!(encode(&consent).unwrap().starts_with(b"\x01\x81\xa4Turn"));
 }
 
 #[test]

@@ -298,7 +298,7 @@ fn a_node_with_an_old_disk_does_not_take_a_spend_back_again() {
 }
 
 #[test]
-fn rights_are_granted_by_a_row_and_spent_where_it_has_arrived() {
+fn rights_are_given_by_a_row_and_spent_where_it_has_arrived() {
     let mut owners = synced();
     change(&mut owners[0], 1, 9).unwrap();
     settle(&mut owners);
@@ -308,15 +308,15 @@ fn rights_are_granted_by_a_row_and_spent_where_it_has_arrived() {
         value: 9,
     };
     assert_eq!(change(&mut owners[1], 2, -3), Err(refused));
-    let granted = owners[0].commit(|vnode, stage, _| {
-        let granted = vnode
+    let given = owners[0].commit(|vnode, stage, _| {
+        let given = vnode
             .rights_writer()
-            .grant(Hlc::at(4_000), &key(), NODES[1], 3, stage);
-        granted.unwrap().unwrap()
+            .give(Hlc::at(4_000), &key(), NODES[1], 3, stage);
+        given.unwrap().unwrap()
     });
     assert_eq!(available(&mut owners[1]), 0);
-    owners[1].receive(&[granted]);
-    // The first owner grants half of its rights, since that is more than was requested.
+    owners[1].receive(&[given]);
+    // The first owner gives half of its rights, since that is more than was requested.
     assert_eq!([0, 1].map(|at: usize| available(&mut owners[at])), [5, 4]);
     change(&mut owners[1], 2, -3).unwrap();
     assert_eq!(balance(&owners[1]), 6);
@@ -331,26 +331,26 @@ fn rights_are_evened_out_among_the_reachable_owners() {
         let reachable = reachable.iter().copied().collect();
         owner.commit(|vnode, stage, _| {
             vnode.note_uneven(&key());
-            let grants = vnode
+            let gifts = vnode
                 .rights_writer()
                 .even_out_rights(Hlc::at(4_000), &reachable, stage);
-            grants.unwrap()
+            gifts.unwrap()
         })
     };
     let held = |owners: &mut [Owner; 3]| [0, 1, 2].map(|at: usize| available(&mut owners[at]));
-    let grants = even_out(&mut owners[0], &NODES[1..2]);
+    let gifts = even_out(&mut owners[0], &NODES[1..2]);
     owners[1..].iter_mut().for_each(|owner| {
-        owner.receive(&grants);
+        owner.receive(&gifts);
     });
     assert_eq!(held(&mut owners), [5, 4, 0]);
     assert!(even_out(&mut owners[0], &NODES[1..2]).is_empty());
     // The third owner is reachable again. Each other owner covers part of the shortfall with a
     // single event.
-    let grants = [0, 1].map(|at: usize| even_out(&mut owners[at], &NODES));
-    assert_eq!([1, 1], [0, 1].map(|at: usize| grants[at].len()));
-    for grants in &grants {
+    let gifts = [0, 1].map(|at: usize| even_out(&mut owners[at], &NODES));
+    assert_eq!([1, 1], [0, 1].map(|at: usize| gifts[at].len()));
+    for gifts in &gifts {
         owners.iter_mut().for_each(|owner| {
-            owner.receive(grants);
+            owner.receive(gifts);
         });
     }
     assert_eq!(held(&mut owners), [3, 3, 3]);
@@ -380,11 +380,10 @@ fn the_first_owner_inherits_the_rights_that_a_node_had_not_spent_when_it_left() 
     let even_out = |owner: &mut Owner| {
         owner.commit(|vnode, stage, _| {
             vnode.note_uneven(&key());
-            let grants =
-                vnode
-                    .rights_writer()
-                    .even_out_rights(Hlc::at(4_000), &NODES.into(), stage);
-            grants.unwrap()
+            let gifts = vnode
+                .rights_writer()
+                .even_out_rights(Hlc::at(4_000), &NODES.into(), stage);
+            gifts.unwrap()
         })
     };
     assert!(even_out(&mut first).is_empty(), "the owners still change");
@@ -405,8 +404,8 @@ fn the_first_owner_inherits_the_rights_that_a_node_had_not_spent_when_it_left() 
         even_out(&mut second).is_empty(),
         "it is not the first owner"
     );
-    let grants = even_out(&mut first);
-    second.receive(&grants);
+    let gifts = even_out(&mut first);
+    second.receive(&gifts);
     assert_eq!([&mut first, &mut second].map(available), [3, 3]);
     assert_eq!(balance(&second), 6);
 }

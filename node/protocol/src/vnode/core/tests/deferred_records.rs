@@ -100,7 +100,7 @@ fn a_round_of_housekeeping_stores_few_records_and_counts_them_as_work() {
             reports: &FinishedReports::default(),
             limits,
             conditions: &Conditions::default(),
-            grantees: None,
+            takers: None,
         };
         vnode.clean(&round, stage).unwrap()
     });

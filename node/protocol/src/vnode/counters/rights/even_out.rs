@@ -3,12 +3,12 @@
 //!
 //! ```text
 //!   rights    300     0     0        every owner draws up the same plan from the same rights, and
-//!   parts     100   100   100        grants its own part of it, by one event of its row
+//!   parts     100   100   100        gives its own part of it, by one event of its row
 //! ```
 //!
 //! Nothing moves while every owner has at least seven eighths of its part, so an idle counter is
 //! balanced after a single round. If all spends go through the same owner, rights move whenever
-//! about a twelfth of the remainder has been spent. An owner with a stale view grants too little or
+//! about a twelfth of the remainder has been spent. An owner with a stale view gives too little or
 //! too much, which the next pass corrects, but never more than its own rights.
 
 use std::cmp::Reverse;
@@ -45,7 +45,7 @@ impl Uneven {
 }
 
 impl OwnRights<'_> {
-    /// Returns the node's rights after granting its surplus to owners below their equal part, or
+    /// Returns the node's rights after giving its surplus to owners below their equal part, or
     /// `None` if nothing moves. Only `reachable`, fully synced owners take part.
     pub(crate) fn evened_out(
         &self,
@@ -59,14 +59,14 @@ impl OwnRights<'_> {
         let takers = takers.map(|(node, _)| (node.0, ledger.rights_of(node.0)));
         let mut rights: Vec<NodeRights> = takers.collect();
         rights.push((own, self.spendable_of(&ledger, counter)));
-        let grants = grants_of(own, rights);
-        for &(taker, amount) in &grants {
+        let gifts = gifts_of(own, rights);
+        for &(taker, amount) in &gifts {
             let Ok(rights) = ledger.grant(own, taker, amount) else {
                 return Ok(None);
             };
             ledger.set(own, rights);
         }
-        Ok((!grants.is_empty()).then(|| ledger.rights(own)))
+        Ok((!gifts.is_empty()).then(|| ledger.rights(own)))
     }
 }
 
@@ -80,9 +80,9 @@ struct Part {
     part: u128,
 }
 
-/// Returns the grants that `own` contributes to an equal distribution. Empty while every owner has
+/// Returns the gifts that `own` contributes to an equal distribution. Empty while every owner has
 /// about its part.
-fn grants_of(own: u64, mut held: Vec<NodeRights>) -> Vec<NodeRights> {
+fn gifts_of(own: u64, mut held: Vec<NodeRights>) -> Vec<NodeRights> {
     held.sort_unstable_by_key(|&(node, rights)| (Reverse(rights), node));
     let owners = held.len() as u128;
     let total: u128 = held.iter().map(|&(_, rights)| u128::from(rights)).sum();
@@ -103,7 +103,7 @@ fn grants_of(own: u64, mut held: Vec<NodeRights>) -> Vec<NodeRights> {
     );
     let lacking = |part: &Part| (part.node, part.part.saturating_sub(part.rights));
     let mut takers: Vec<(u64, u128)> = parts.iter().map(lacking).collect();
-    let mut grants = Vec::new();
+    let mut gifts = Vec::new();
     for giver in &parts {
         let mut spare = giver.rights.saturating_sub(giver.part);
         for (taker, lacking) in &mut takers {
@@ -111,11 +111,11 @@ fn grants_of(own: u64, mut held: Vec<NodeRights>) -> Vec<NodeRights> {
             spare -= amount;
             *lacking -= amount;
             if giver.node == own && amount > 0 {
-                grants.push((*taker, u64::try_from(amount).unwrap_or(u64::MAX)));
+                gifts.push((*taker, u64::try_from(amount).unwrap_or(u64::MAX)));
             }
         }
     }
-    grants
+    gifts
 }
 
 /// The most counters that a pass balances. The next pass follows at once.
@@ -129,14 +129,14 @@ mod tests {
 
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
-    use super::grants_of;
+    use super::gifts_of;
 
     /// Returns the rights of all nodes after each has carried out its part of the plan.
     fn even_out(held: &[u64]) -> Vec<u64> {
         let owners = || (0_u64..).zip(held.iter().copied());
         let mut after: BTreeMap<u64, u64> = owners().collect();
         for (giver, _) in owners() {
-            for (taker, amount) in grants_of(giver, owners().collect()) {
+            for (taker, amount) in gifts_of(giver, owners().collect()) {
                 *after.get_mut(&giver).unwrap() -= amount;
                 *after.get_mut(&taker).unwrap() += amount;
             }

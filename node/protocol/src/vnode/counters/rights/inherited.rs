@@ -1,9 +1,9 @@
 //! Recovers the rights of former owners, which have left or were removed.
 //!
 //! A former owner spends nothing more, so the first owner may write that node's row. The first
-//! owner grants itself the remaining rights, which are then balanced as usual. Nobody inherits
+//! owner gives itself the remaining rights, which are then balanced as usual. Nobody inherits
 //! while the owners change, so there is a single heir at a time. Each heir knows its predecessor's
-//! grants, having been fully synced before becoming an owner. The heir first waits for the clock of
+//! gifts, having been fully synced before becoming an owner. The heir first waits for the clock of
 //! every other owner, since any of these may be alone in knowing the former owner's last spend.
 //!
 //! Possible duplicates are not inherited. A former owner's add counts only once trimmed from the
@@ -16,7 +16,7 @@ use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{self, Ledger, Rights};
 use ring::NodeId;
 
-/// The rights of a former owner after granting the remainder to the first owner.
+/// The rights of a former owner after giving the remainder to the first owner.
 #[derive(Debug)]
 pub(crate) struct Inheritance {
     pub node: u64,

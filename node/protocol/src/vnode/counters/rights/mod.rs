@@ -4,7 +4,7 @@
 //! knows the whole history of its own row, and no right is created twice. The rules below keep both
 //! true despite lost and restored disks, late messages and retries.
 //!
-//! *A vnode is fully synced before acting* (`owners/first_clocks`). A vnode adds, spends, grants
+//! *A vnode is fully synced before acting* (`owners/first_clocks`). A vnode adds, spends, gives
 //! and takes back only after every other owner has reported its clock since the vnode started, and
 //! all these events have arrived. That recovers the node's own row after a disk loss, as far as any
 //! disk still has it. An owner that has compared clocks with a vnode's new incarnation refuses rows
@@ -15,7 +15,7 @@
 //! has all events in that total, and their records.
 //!
 //! *Added rights are withheld at first* (`withheld`). An add that was retried through another
-//! coordinator would create its rights twice. So the node neither spends nor grants new rights
+//! coordinator would create its rights twice. So the node neither spends nor gives new rights
 //! until every owner is fully synced and holds the add durably, and this vnode has all events that
 //! the owners had by then. From then on every owner recognises a retry, and any earlier duplicate
 //! is known here. (An owner that is not fully synced may have lost its own duplicate, which a third
@@ -31,7 +31,7 @@
 //! rows with the duplicate already subtracted. If the node has left for good, the record stays for
 //! as long as the counter.
 //!
-//! *Rights are granted through a row* (`grants`). The giver writes the grant into its own row, and
+//! *Rights are given through a row* (`gifts`). The giver writes the gift into its own row, and
 //! the receiver may spend once that row has arrived. No other message transfers rights. Owners
 //! balance their rights ahead of need (`even_out`), so that an unreachable owner holds no more than
 //! its part. A node with too few rights for a spend asks the other owners.
@@ -49,7 +49,7 @@
 
 mod duplicates;
 mod even_out;
-mod grants;
+mod gifts;
 mod inherited;
 mod own;
 mod withheld;
@@ -69,7 +69,7 @@ use ring::NodeId;
 use withheld::Withheld;
 
 pub(crate) use duplicates::has_orphaned_duplicate;
-pub(crate) use grants::{Holder, Shortage};
+pub(crate) use gifts::{Holder, Shortage};
 pub(crate) use inherited::Inheritance;
 pub(crate) use own::OwnRights;
 

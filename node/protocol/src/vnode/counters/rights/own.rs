@@ -68,7 +68,7 @@ impl<'a> OwnRights<'a> {
         ledger.map_err(|error| SourceError::senseless(&from, error))
     }
 
-    /// Returns the amount that this node may spend or grant now: its rights minus withheld adds.
+    /// Returns the amount that this node may spend or give now: its rights minus withheld adds.
     pub(crate) fn spendable(&self, counter: &KeyPrefix) -> Result<u64, SourceError> {
         Ok(self.spendable_of(&self.ledger(counter)?, counter))
     }

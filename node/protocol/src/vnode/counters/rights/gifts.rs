@@ -1,4 +1,4 @@
-//! Grants: a node that has too few rights asks, and another owner grants some by its own row.
+//! Gifts: a node that has too few rights asks, and another owner gives some by its own row.
 
 use crate::base::command::{Action, Command, FieldEdit};
 use crate::base::keys::KeyPrefix;
@@ -7,7 +7,7 @@ use crate::vnode::counters::rights::OwnRights;
 use crdt::kinds::bounded::Rights;
 use ring::NodeId;
 
-/// The rights that this node lacks for a spend, and the owners that could grant some.
+/// The rights that this node lacks for a spend, and the owners that could give some.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Shortage {
     pub counter: KeyPrefix,
@@ -23,8 +23,8 @@ pub(crate) struct Holder {
     pub node: NodeId,
     /// Includes withheld rights, and any that the owner can inherit.
     pub rights: u64,
-    /// The total that the owner has granted to this node so far.
-    pub granted: u64,
+    /// The total that the owner has given to this node so far.
+    pub given: u64,
 }
 
 impl OwnRights<'_> {
@@ -48,7 +48,7 @@ impl OwnRights<'_> {
             let holders = owners.map(|(node, _)| Holder {
                 node,
                 rights: ledger.rights_of(node.0).saturating_add(inherited(node)),
-                granted: ledger.granted(node.0, self.counters.node),
+                given: ledger.granted(node.0, self.counters.node),
             });
             let mut holders: Vec<Holder> = holders.filter(|holder| holder.rights > 0).collect();
             holders.sort_by_key(|holder| std::cmp::Reverse(holder.rights));
@@ -61,10 +61,10 @@ impl OwnRights<'_> {
         Ok(None)
     }
 
-    /// Returns the node's rights after a grant to `to`. The grant is `lacking` or half of the
+    /// Returns the node's rights after a gift to `to`. The gift is `lacking` or half of the
     /// spendable rights, whichever is more, but at most all spendable rights. `None` if nothing is
-    /// granted, as while the vnode is not fully synced.
-    pub(crate) fn granted(
+    /// given, as while the vnode is not fully synced.
+    pub(crate) fn after_gift(
         &self,
         counter: &KeyPrefix,
         to: NodeId,
