@@ -107,8 +107,8 @@ async fn the_memory_of_a_start_does_not_grow_with_the_missed_batches() -> anyhow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_knock_tells_a_killed_node_from_one_that_runs_or_hangs() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    let (witness, other) = (Raw::client(&cluster).await?, cluster.node(2).id());
-    let knock = async |node| match witness.ask(&Request::Knock { node }).await {
+    let (asker, other) = (Raw::client(&cluster).await?, cluster.node(2).id());
+    let knock = async |node| match asker.ask(&Request::Knock { node }).await {
         Ok(Response::Knocked(result)) => Some(result),
         _ => None,
     };

@@ -6,7 +6,7 @@ use std::fs;
 use anyhow::{Context, ensure};
 use rcgen::{CertificateParams, Issuer, KeyPair, SanType};
 
-use crate::bad_input::{Witness, cluster};
+use crate::bad_input::{Bystander, cluster};
 use ring::{ClusterId, NodeId};
 use starling::transport::{Alpn, Principal, Role, SERVER_NAME};
 use starling::{Client, ErrorKind, Tls};
@@ -17,7 +17,7 @@ use starling_tests::raw::Raw;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_without_a_certificate_of_the_cluster_are_refused() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let ours = cluster.certificates().authority_file();
     let elsewhere = cluster.directory().join("elsewhere");
     let others = Certificates::make(&elsewhere)?;
@@ -59,14 +59,14 @@ async fn clients_without_a_certificate_of_the_cluster_are_refused() -> anyhow::R
         ensure!(error.kind() == ErrorKind::Denied, "{case}: {error}");
         ensure!(error.to_string().contains(expected), "{case}: {error}");
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_nodes_of_the_cluster_may_use_the_peer_protocol() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let client = cluster.certificates().client("app")?;
     let node = || Role::Node(NodeId(1));
     let stranger = forged(&cluster, cluster.certificates(), ClusterId(7), node())?;
@@ -90,7 +90,7 @@ async fn only_nodes_of_the_cluster_may_use_the_peer_protocol() -> anyhow::Result
         ensure!(error.to_string().contains(expected), "{case}: {error}");
         ensure!(!error.request_may_have_arrived(), "{case}: {error}");
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 

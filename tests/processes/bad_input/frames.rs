@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpStream, UdpSocket};
 
 use anyhow::ensure;
 
-use crate::bad_input::{BUCKET, Witness, cluster};
+use crate::bad_input::{BUCKET, Bystander, cluster};
 use starling::transport::Alpn;
 use starling::wire::{self, FailureKind, Key, Kind, Part, ReadRequest, Request, Response};
 use starling_tests::cluster::fetch;
@@ -14,7 +14,7 @@ use starling_tests::raw::{Raw, encoded};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_bytes_from_a_client_are_answered_with_an_error() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let raw = Raw::client(&cluster).await?;
     let mut random = fastrand::Rng::with_seed(1);
     for round in 0..300 {
@@ -35,19 +35,19 @@ async fn random_bytes_from_a_client_are_answered_with_an_error() -> anyhow::Resu
         metrics.contains("starling_malformed_frames_total 300\n"),
         "{metrics}"
     );
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_truncated_or_too_long_request_is_answered_with_an_error() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let raw = Raw::client(&cluster).await?;
     let whole = encoded(&Request::Read(ReadRequest {
         bucket: BUCKET.to_owned(),
         kind: Kind::Value,
-        key: Key::from("witness"),
+        key: Key::from("bystander"),
         path: Vec::new(),
         part: Part::Whole,
         r: None,
@@ -72,14 +72,14 @@ async fn a_truncated_or_too_long_request_is_answered_with_an_error() -> anyhow::
         wire::decode(&raw.send(whole).await?)?,
         Response::Read(_)
     ));
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_bytes_from_a_node_close_at_most_its_own_connection() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     // A valid certificate of a node that is not a member.
     let (_, files) = cluster.certificates().node("stranger")?;
     let mut random = fastrand::Rng::with_seed(2);
@@ -102,14 +102,14 @@ async fn random_bytes_from_a_node_close_at_most_its_own_connection() -> anyhow::
         "random bytes were accepted on {} of 30 connections",
         30 - refused
     );
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frame_over_the_limit_closes_only_its_own_connection() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let (_, node) = cluster.certificates().node("stranger")?;
     for (files, alpn) in [
         (cluster.certificates().user(), Alpn::Client),
@@ -131,7 +131,7 @@ async fn a_frame_over_the_limit_closes_only_its_own_connection() -> anyhow::Resu
         };
         ensure!(end.to_string().contains("exceeds the limit"), "{end}");
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
@@ -139,7 +139,7 @@ async fn a_frame_over_the_limit_closes_only_its_own_connection() -> anyhow::Resu
 async fn invalid_quic_packets_and_http_requests_do_not_disturb_other_clients() -> anyhow::Result<()>
 {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let mut random = fastrand::Rng::with_seed(3);
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     for node in cluster.nodes() {
@@ -160,6 +160,6 @@ async fn invalid_quic_packets_and_http_requests_do_not_disturb_other_clients() -
         ));
         ensure!(matches!(fetch(node.http(), "/readyz").await?, (200, _)));
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }

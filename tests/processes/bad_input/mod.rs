@@ -22,20 +22,20 @@ use starling::{Client, Context};
 use starling_tests::cluster::{Cluster, Engine, Options};
 
 /// A well-behaved client, which must not be affected by the bad input.
-struct Witness {
+struct Bystander {
     client: Client,
     context: Context,
 }
 
-impl Witness {
+impl Bystander {
     /// Connects, and writes a value before the bad input is sent.
     async fn of(cluster: &Cluster) -> anyhow::Result<Self> {
         let client = cluster.client().await?;
         client.create_bucket(BUCKET).await?;
         let bucket = client.bucket(BUCKET);
-        let before = bucket.get("witness").await?;
+        let before = bucket.get("bystander").await?;
         let written = bucket
-            .put("witness", "before")
+            .put("bystander", "before")
             .context(before.context())
             .w(3)
             .await?;
@@ -46,18 +46,18 @@ impl Witness {
     /// Reads and writes after the bad input, over the connections that existed before it.
     async fn assert_undisturbed(self) -> anyhow::Result<()> {
         let bucket = self.client.bucket(BUCKET);
-        let read = bucket.get("witness").r(3).await?;
+        let read = bucket.get("bystander").r(3).await?;
         ensure!(
             read.single()? == Some(&"before".into()),
             "{:?}",
             read.siblings()
         );
         bucket
-            .put("witness", "after")
+            .put("bystander", "after")
             .context(&self.context)
             .w(3)
             .await?;
-        let read = bucket.get("witness").r(3).await?;
+        let read = bucket.get("bystander").r(3).await?;
         ensure!(
             read.single()? == Some(&"after".into()),
             "{:?}",
@@ -77,4 +77,4 @@ async fn cluster() -> anyhow::Result<Cluster> {
     .await
 }
 
-const BUCKET: &str = "witness";
+const BUCKET: &str = "bystander";

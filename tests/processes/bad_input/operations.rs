@@ -4,7 +4,7 @@
 use anyhow::{bail, ensure};
 
 use crate::bad_input::requests::{read_of, write_as};
-use crate::bad_input::{Witness, cluster};
+use crate::bad_input::{Bystander, cluster};
 use starling::wire::{
     FailureKind, Kind, Mutation, Outcome, Request, Response, State, WriteResponse,
 };
@@ -14,7 +14,7 @@ use starling_tests::workload::make_bucket;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operation_id_is_accepted_for_one_change_only() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let client = cluster.client().await?;
     let raw = Raw::client(&cluster).await?;
     for (kind, name) in Kind::ALL {
@@ -36,7 +36,7 @@ async fn an_operation_id_is_accepted_for_one_change_only() -> anyhow::Result<()>
             "{name}: the state has changed"
         );
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 

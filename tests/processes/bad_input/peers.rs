@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 use bytes::Bytes;
 
-use crate::bad_input::{Witness, cluster};
+use crate::bad_input::{Bystander, cluster};
 use protocol::cluster::{ClusterReply, ClusterRequest, Hello};
 use protocol::messages::{Cursor, PeerReply, PeerRequest, Refusal, Sync};
 use ring::{PartitionId, ReplicaCount, VnodeId};
@@ -16,7 +16,7 @@ use starling_tests::raw::Raw;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_does_not_begin_with_a_hello_is_disconnected() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let (_, files) = cluster.certificates().node("stranger")?;
     for first in [
         NodeRequest::Report.encode()?,
@@ -26,7 +26,7 @@ async fn a_peer_that_does_not_begin_with_a_hello_is_disconnected() -> anyhow::Re
         let error = peer.send(first).await.unwrap_err();
         ensure!(error.to_string().contains("hello"), "{error}");
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 

@@ -2,7 +2,7 @@
 
 use anyhow::{bail, ensure};
 
-use crate::bad_input::{BUCKET, Witness, cluster};
+use crate::bad_input::{BUCKET, Bystander, cluster};
 use starling::wire::{
     self, CreateBucket, Edit, FailureKind, Key, Kind, Mutation, OperationId, Outcome, Part,
     ReadRequest, Request, Response, Siblings, WriteItem, WriteRequest,
@@ -15,7 +15,7 @@ use starling_tests::raw::Raw;
 async fn every_invalid_request_is_refused_with_a_reason_and_changes_nothing() -> anyhow::Result<()>
 {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let raw = Raw::client(&cluster).await?;
     let held = UnchangedKey::of(&cluster, &raw, "k").await?;
     let requests = wrong_requests().into_iter();
@@ -30,18 +30,18 @@ async fn every_invalid_request_is_refused_with_a_reason_and_changes_nothing() ->
         ensure!(failure.message.contains(text), "{case}: {failure:?}");
     }
     held.assert_unchanged().await?;
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_context_token_is_accepted_only_for_its_key_and_unmodified() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let raw = Raw::client(&cluster).await?;
     let held = UnchangedKey::of(&cluster, &raw, "k").await?;
     let token = context_of(&raw, "k").await?;
-    let other = context_of(&raw, "witness").await?;
+    let other = context_of(&raw, "bystander").await?;
     let mut forged = token.clone();
     let middle = forged.len() / 2;
     forged[middle] ^= 1;
@@ -71,14 +71,14 @@ async fn a_context_token_is_accepted_only_for_its_key_and_unmodified() -> anyhow
         ensure!(failure.message.contains(text), "{case}: {failure:?}");
     }
     held.assert_unchanged().await?;
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_kind_of_a_bucket_cannot_be_changed() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let client = cluster.client().await?;
     client.create_bucket("counts").kind(Kind::Counter).await?;
     client.create_bucket("counts").kind(Kind::Counter).await?;
@@ -105,12 +105,12 @@ async fn the_kind_of_a_bucket_cannot_be_changed() -> anyhow::Result<()> {
         unknown.to_string().contains("starling bucket create"),
         "{unknown}"
     );
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
 /// The key that the invalid requests try to change. Its bucket contains only this key and the
-/// witness.
+/// bystander.
 struct UnchangedKey {
     client: Client,
     key: &'static str,
@@ -132,7 +132,7 @@ impl UnchangedKey {
         ensure!(read.single()? == Some(&"before".into()), "{siblings:?}");
         let mut keys = bucket.keys().collect().await?;
         keys.sort();
-        ensure!(keys == [self.key, "witness"].map(Key::from), "{keys:?}");
+        ensure!(keys == ["bystander", self.key].map(Key::from), "{keys:?}");
         let refused = self.client.bucket("b").get(self.key).await.unwrap_err();
         ensure!(refused.kind() == ErrorKind::UnknownBucket, "{refused}");
         Ok(())

@@ -10,7 +10,7 @@ use quinn::{ConnectionError, RecvStream, SendStream, VarInt};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::bad_input::{Witness, cluster};
+use crate::bad_input::{Bystander, cluster};
 use starling::transport::{Alpn, CloseCode, SERVER_NAME};
 use starling::wire;
 use starling_node::authority::CertificateFiles;
@@ -19,7 +19,7 @@ use starling_tests::cluster::{Cluster, PATIENCE};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_bytes_on_a_stream_close_only_its_connection() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let mut random = fastrand::Rng::with_seed(4);
     for peer in peers(&cluster)? {
         for preamble in [&b""[..], SMALL] {
@@ -32,14 +32,14 @@ async fn random_bytes_on_a_stream_close_only_its_connection() -> anyhow::Result<
             }
         }
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_truncated_frame_closes_only_its_connection() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let whole = frame(40, 1, &[wire::VERSION; 40]);
     for peer in peers(&cluster)? {
         for length in 1..whole.len() {
@@ -49,7 +49,7 @@ async fn a_truncated_frame_closes_only_its_connection() -> anyhow::Result<()> {
             ensure!(reason.contains("into a frame"), "{length}: {reason}");
         }
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
@@ -57,7 +57,7 @@ async fn a_truncated_frame_closes_only_its_connection() -> anyhow::Result<()> {
 async fn a_length_over_the_limit_closes_its_connection_before_the_body_arrives()
 -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     for peer in peers(&cluster)? {
         for length in [8 * 1024 * 1024 + 1, u32::MAX / 2, u32::MAX] {
             let bytes = [SMALL, &frame(length, 1, b"")].concat();
@@ -69,14 +69,14 @@ async fn a_length_over_the_limit_closes_its_connection_before_the_body_arrives()
             ensure!(reason.contains("exceeds the limit"), "{reason}");
         }
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unexpected_frames_and_reset_streams_close_only_their_connection() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     for peer in peers(&cluster)? {
         // A reply without a request, and unknown kinds of frames.
         for kind in [0, 2, 4, 5, 255] {
@@ -91,14 +91,14 @@ async fn unexpected_frames_and_reset_streams_close_only_their_connection() -> an
         let (code, reason) = closed(&connection).await?;
         ensure!(code == CloseCode::BAD_FRAME, "{code:?}: {reason}");
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn announced_bodies_that_never_arrive_do_not_affect_other_clients() -> anyhow::Result<()> {
     let cluster = cluster().await?;
-    let witness = Witness::of(&cluster).await?;
+    let bystander = Bystander::of(&cluster).await?;
     let mut held = Vec::new();
     for peer in peers(&cluster)? {
         for _ in 0..30 {
@@ -109,7 +109,7 @@ async fn announced_bodies_that_never_arrive_do_not_affect_other_clients() -> any
             held.push((connection, streams));
         }
     }
-    witness.assert_undisturbed().await?;
+    bystander.assert_undisturbed().await?;
     let lost = held
         .iter()
         .filter(|(held, _)| held.close_reason().is_some());

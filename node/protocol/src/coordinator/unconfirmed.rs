@@ -257,8 +257,8 @@ fn is_rare(key: &RowKey, dot: Dot, r: u8, replies: &Replies) -> bool {
             || row_in(reply, key).is_some_and(|row| row.versions().contains_key(&dot))
     };
     // A new disk may have pulled a first attempt without the record of its retry.
-    let witnesses = replies.values().filter(|reply| !reply.catching_up);
-    witnesses.filter(shows).count() < r.into() && !is_removed(key, dot, replies)
+    let counting = replies.values().filter(|reply| !reply.catching_up);
+    counting.filter(shows).count() < r.into() && !is_removed(key, dot, replies)
 }
 
 /// Returns a row's aliases (versions written by the same operation) if other owners have removed

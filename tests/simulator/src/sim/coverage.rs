@@ -38,7 +38,8 @@ impl Coverage {
 
     /// Counts the pairs among the features of one run that have taken effect.
     pub(crate) fn count_pairs(&mut self, drawn: Features) {
-        let has_effect = |feature: &Feature| feature.witness().is_none_or(|path| self.of(path) > 0);
+        let has_effect =
+            |feature: &Feature| feature.evidence().is_none_or(|path| self.of(path) > 0);
         let features: Vec<Feature> = drawn.iter().filter(has_effect).collect();
         for (at, &one) in features.iter().enumerate() {
             for &other in &features[..=at] {

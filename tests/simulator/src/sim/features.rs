@@ -8,7 +8,7 @@ use fastrand::Rng;
 /// Defines [`Feature`] from one line per feature: the percentage of runs that have it, and the
 /// coverage path that proves it took effect. Features that always take effect have no path.
 macro_rules! features {
-    ($(#[doc = $doc:literal] $name:ident $percent:literal $($witness:literal)?,)*) => {
+    ($(#[doc = $doc:literal] $name:ident $percent:literal $($evidence:literal)?,)*) => {
         /// A shape of the cluster, something that clients or operators do, a limit, or a fault.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Feature {
@@ -16,7 +16,7 @@ macro_rules! features {
         }
 
         const TABLE: &[(Feature, u32, &[&str])] =
-            &[$((Feature::$name, $percent, &[$($witness)?])),*];
+            &[$((Feature::$name, $percent, &[$($evidence)?])),*];
     };
 }
 
@@ -211,7 +211,7 @@ impl Feature {
     }
 
     /// Returns the coverage path that proves the feature took effect; `None` if it always does.
-    pub(crate) fn witness(self) -> Option<&'static str> {
+    pub(crate) fn evidence(self) -> Option<&'static str> {
         TABLE[self as usize].2.first().copied()
     }
 }

@@ -218,7 +218,7 @@ fn a_key_can_be_deleted_when_all_disks_are_full_and_each_lacks_a_write() {
 }
 
 #[test]
-fn a_new_disk_is_no_witness_for_the_first_try_of_a_deleted_write() {
+fn a_new_disk_proves_nothing_about_the_first_try_of_a_deleted_write() {
     for absent in 0..3 {
         let mut owners = Owners::new(absent);
         let login = command(1, Action::Put("ada".into()));
