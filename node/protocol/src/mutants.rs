@@ -525,6 +525,8 @@ pub enum Mutant {
     NonVoterCountsInOldList,
     /// An owner with a full disk does not vote for an earlier term's intent that adds data.
     FullOwnerRefusesInheritance,
+    /// An owner with a full disk drops the events that it needs to take over the strong keys.
+    FullOwnerStaysBehind,
     /// A node that has just switched to intents claims a term without asking for consents.
     LastConsentSkipped,
     /// A node that chooses intents gives its consent like one that still needs consents.

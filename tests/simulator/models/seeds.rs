@@ -21,6 +21,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A full owner dropped the two events that it needed to take over from a paused proposer.
+    (World::FullDisks, 149_216_227_691_315),
     // A bucket was decided between the end of one change of the ring and the start of the next.
     (World::Large, 194),
     // A retry ended its key's life, and returned its count without the other fields.

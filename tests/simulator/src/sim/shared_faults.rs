@@ -147,7 +147,6 @@ impl Simulation {
         let delete = removal_of(self.probe_in(vnode, leases::BUCKET, Wish::Strong, 1));
         let until = self.queue.now() + 3 * SECOND;
         self.pause_until(owners[owners.len() - 1], until);
-        // The second owner has the key. The first cannot propose, because it cannot catch up.
         let answer = self.ask(owners[1], &delete, 2_500 * MS)?;
         let is_fine = match &answer {
             // That owner still lags, and sends its clients away.

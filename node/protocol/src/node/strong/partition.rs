@@ -10,8 +10,9 @@ use super::maintenance::Maintenance;
 use super::takeover::Role;
 use super::votes::HeldVote;
 use super::{ASK_AGAIN, PATIENCE, PATIENCE_ACROSS_REGIONS, refuse};
-use crate::base::messages::{PeerReply, PeerRequest, Pull, Refusal, StrongCall};
+use crate::base::messages::{PeerReply, PeerRequest, Pull, Pulled, Refusal, StrongCall};
 use crate::base::storage::{SourceError, Stage};
+use crate::mutants::mutant;
 use crate::node::batch::{Batch, Pending};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{
@@ -334,7 +335,9 @@ impl Owner<'_, '_> {
         let seen = |owner: &Self| owner.vnode().map_or(0, |vnode| vnode.clock().dots().len());
         let id = self.id;
         let before = seen(self);
-        if let Some(PeerReply::Pulled(pulled)) = reply.filter(|_| self.vnodes.takes_growth()) {
+        if let Some(PeerReply::Pulled(pulled)) = reply
+            && (self.vnodes.takes_growth() || self.may_use_reserve_for(&pulled))
+        {
             // A vnode that refuses has restarted, which the next step notices.
             let absorbed = self.replicate(|replication, batch| {
                 replication.absorb_pulled(from, id, &pulled, Durability::Memory, batch)
@@ -350,6 +353,15 @@ impl Owner<'_, '_> {
         };
         self.state.next_pull = self.now().after(pause);
         Ok(())
+    }
+
+    /// Returns true if an owner with a full disk may store these events. Such an owner takes over
+    /// only if the healthy owners are no majority, so even deletes wait for the takeover. A backlog
+    /// of several pulls could use up the reserve without ever ending.
+    fn may_use_reserve_for(&self, pulled: &Pulled) -> bool {
+        mutant!(FullOwnerStaysBehind => return false);
+        let takes_over = matches!(self.state.role, Role::Surveying(_) | Role::Claiming(_));
+        takes_over && !pulled.more && self.vnodes.has_room_for_pulls()
     }
 }
 

@@ -9,6 +9,7 @@ use crdt::kinds::counter;
 use protocol::coordinator::{ClientOperation, OperationResult, ReadOperation};
 use protocol::disk_space::Room;
 use protocol::messages::Selection;
+use protocol::mutants::{Mutant, assert_catches};
 use protocol::vnode::Action;
 use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{ClusterId, NodeId, QBits, Region, ReplicaCount, Zone};
@@ -137,6 +138,24 @@ fn a_full_owner_votes_for_the_delete_of_a_value_that_it_has_missed() {
     cluster.advance(10);
     assert!(write_strong(&mut cluster, a.0, 2, None));
     assert!(!write_strong(&mut cluster, a.0, 3, Some(b"needs space")));
+}
+
+#[test]
+fn a_full_owner_that_has_missed_a_write_takes_over_for_a_delete() {
+    assert_catches(Mutant::FullOwnerStaysBehind, || {
+        let config = VnodeManagerConfig::default;
+        let ring = StepCluster::new(3, 3, config()).ring().clone();
+        let mut cluster = StepCluster::with_strong_keys(3, ring, config());
+        let [proposer, behind, current] = cluster.nodes();
+        cluster.advance(10);
+        cluster.set_room(behind, Room::Scarce);
+        cluster.advance(10);
+        assert!(write_strong(&mut cluster, proposer.0, 1, Some(b"missed")));
+        cluster.set_room(current, Room::Scarce);
+        cluster.cut(proposer);
+        cluster.advance(10);
+        write_strong(&mut cluster, behind.0, 2, None)
+    });
 }
 
 /// Writes or deletes a strong key. Returns whether that has succeeded.
