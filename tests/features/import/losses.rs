@@ -197,6 +197,26 @@ async fn an_export_is_not_added_to_keys_that_exist() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stock_of_zero_is_imported_and_exported() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    file(&cluster, "stock.csv", "sku,left\ntea,2\nsalt,0\n")?;
+    for line in [
+        "bucket create stock --kind bounded-counter",
+        "bucket create copy --kind bounded-counter",
+        "import stock.csv --bucket stock --key-field sku --value-field left",
+        "incr stock tea -2",
+        "export stock -o stock.jsonl",
+        "import stock.jsonl --bucket copy",
+    ] {
+        expect(&cluster, line).await?;
+    }
+    let exported = expect(&cluster, "export stock").await?.out;
+    ensure!(exported == "{\"key\":\"tea\",\"kind\":\"bounded-counter\",\"value\":0}\n");
+    ensure!(expect(&cluster, "get stock salt").await?.out == "0\n");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resumed_export_goes_on_past_its_own_keys() -> anyhow::Result<()> {
     let cluster = cluster(1).await?;
     let table = "key,sort,kind,value,expires\na,,counter,3,\nx\nb,,counter,4,\n";

@@ -24,8 +24,8 @@ use common::time::Moment;
 use crdt::{Context, Row};
 use ring::BucketId;
 use wire::{
-    EntriesRequest, EntriesResponse, EntryForm, Failure, Filter, Held, ListedKey, Page, Quota,
-    ReadResponse, Response,
+    EntriesRequest, EntriesResponse, EntryForm, Failure, Filter, Held, Kind, ListedKey, Page,
+    Quota, ReadResponse, Response, State,
 };
 
 /// The parts of a request for a page that are kept while it is in flight.
@@ -160,7 +160,13 @@ impl EntryPage {
         Ok(match self.form {
             EntryForm::Contents => {
                 let contents = changes(query, rows)?;
-                (!contents.is_empty()).then_some(Held::Contents(contents))
+                // No change creates a bounded counter at 0, but the key exists.
+                let is_sold_out = || {
+                    let visible = visible_rows(query.now_ms, rows.iter());
+                    query.kind == Kind::BoundedCounter
+                        && key_exists(query.kind, &State::Counter(0), &visible)
+                };
+                (!contents.is_empty() || is_sold_out()).then_some(Held::Contents(contents))
             }
             EntryForm::State => {
                 scanned_key(cluster, (query, bucket, &self.filters), prefix, rows, bases)?

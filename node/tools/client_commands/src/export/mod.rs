@@ -38,7 +38,7 @@ use super::redis::keys::Database;
 use super::terminal::Content;
 use documents::DocumentLines;
 pub(crate) use formulas::Unescaper;
-pub(crate) use record::{ExportRecord, parse_time};
+pub(crate) use record::{ExportRecord, parse_time, sold_out};
 use scan::{Export, ExportSummary};
 pub(crate) use sink::is_unfinished;
 use sink::{Existing, Sink};

@@ -276,6 +276,11 @@ impl JsonScalar {
     }
 }
 
+/// Returns the edit that stands for a bounded counter at 0.
+pub(crate) fn sold_out() -> Edit {
+    Edit::of_key(Kind::BoundedCounter, Mutation::Increment(0))
+}
+
 fn decode(bytes: &JsonBytes) -> Result<ByteBuf, String> {
     let not_hex = |text| format!("{INVALID_LINE}: {text:?} is not hexadecimal");
     bytes.decode().map(ByteBuf::from).map_err(not_hex)

@@ -1,7 +1,7 @@
 //! Builds export records from the contents of a key. Each record holds at most what one write may
 //! change, and its contents expire together.
 
-use super::record::ExportRecord;
+use super::record::{ExportRecord, sold_out};
 use starling::wire::{Content, Edit, Expiry, Mutation};
 use starling::{Key, Kind};
 
@@ -51,6 +51,14 @@ impl RecordBuilder {
             }
         }
         complete
+    }
+
+    /// Handles the end of the key's contents. A bounded counter cannot be deleted, so a listed one
+    /// without contents is sold out.
+    pub(super) fn handle_end(&mut self) {
+        if self.kind == Kind::BoundedCounter && self.current.is_none() {
+            self.add_edit(sold_out(), None);
+        }
     }
 
     /// Returns the last record.

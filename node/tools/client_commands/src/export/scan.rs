@@ -328,7 +328,7 @@ impl ExportRun {
                         self.write(&record)?;
                     }
                 }
-                Ok(None) => break,
+                Ok(None) => break builder.handle_end(),
                 Err(error) => break self.handle_error(key, error, "the rest of this key")?,
             }
             next = contents.next().await;

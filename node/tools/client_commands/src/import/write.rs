@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::document::{MAX_ROWS, fit_to};
 use super::plan::{ImportPlan, ValueSpec};
 use super::remarks::Remarks;
-use crate::export::ExportRecord;
+use crate::export::{ExportRecord, sold_out};
 use starling::wire::{Edit, Expiry, FailureCode, MAX_EDITS, Mutation, Outcome};
 use starling::{
     Bucket, Client, Error, ErrorKind, Found, Key, Kind, MapState, OperationId, OuterRetries, Scope,
@@ -134,6 +134,10 @@ impl RecordWrite {
     }
 
     async fn write(&mut self, attempts: &mut Attempts) -> Result<WriteOutcome, Error> {
+        // Nodes refuse to change a bounded counter by 0, and a missing one reads as 0.
+        if self.record.edits == [sold_out()] {
+            return Ok(WriteOutcome::Repeated);
+        }
         let expiry = self.record.gone_at_ms();
         let left = expiry.map(time_left);
         if left.is_some_and(|left| left.is_zero()) {
