@@ -76,11 +76,17 @@ impl AttemptLog {
             Access::Read => "",
             Access::Write => ", or use a sloppy write, which stand-ins accept too",
         };
-        Some(format!(
-            "none of the {} nodes that could run this can be reached; nothing was sent: check that \
-             they are running and that the network to them works{advice}",
-            nodes.len()
-        ))
+        let (problem, remedy) = match nodes.len() {
+            1 => (
+                "the only node that could run this cannot be reached".to_owned(),
+                "check that it is running and that the network to it works",
+            ),
+            count => (
+                format!("none of the {count} nodes that could run this can be reached"),
+                "check that they are running and that the network to them works",
+            ),
+        };
+        Some(format!("{problem}; nothing was sent: {remedy}{advice}"))
     }
 }
 

@@ -233,7 +233,7 @@ async fn one_death_is_survived_and_after_two_a_repetition_finishes() -> anyhow::
     let deletion = values.delete_within("k").timeout(5 * second_long);
     let error = deletion.on_progress(kill(second)).await.unwrap_err();
     ensure!(error.is_retryable() && error.outcome() == Outcome::MaybeApplied);
-    ensure!(error.to_string().contains("after 128 keys"), "{error}");
+    ensure!(error.to_string().contains("keys deleted: 128"), "{error}");
 
     let mut cluster = Arc::into_inner(cluster).unwrap().into_inner().unwrap();
     cluster.node(first).start()?;

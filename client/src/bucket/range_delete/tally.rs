@@ -63,8 +63,8 @@ impl Tally {
             Err(error) if counts.possible_writes == 0 => Err(error),
             Err(error) => Err(error.with(|details| {
                 details.message = format!(
-                    "the deletion has stopped after {} keys, and a repetition deletes the rest. \
-                     The last request has failed: {}",
+                    "the deletion has stopped (keys deleted: {}), and a repetition deletes the \
+                     rest. The last request has failed: {}",
                     counts.report.deleted, details.message
                 );
                 details.outcome = Outcome::MaybeApplied;

@@ -142,7 +142,8 @@ impl<'a> Copier<'a> {
         let sizes = self.connection(0).await?.sizes().await?;
         self.summary.refused.retain(|(_, key), _| key.is_some());
         for (&number, keys) in sizes.range(u32::from(DATABASES)..) {
-            let why = format!("Starling has the databases 0 to 15, so its {keys} keys are missing");
+            let keys = views::text::quantity(*keys, "key");
+            let why = format!("Starling has the databases 0 to 15, so the move leaves out {keys}");
             self.summary.refused.insert((number, None), why);
         }
         let is_used = |&it: &u8| sizes.contains_key(&it.into()) || self.store().sees_database(it);

@@ -131,6 +131,10 @@ impl fmt::Display for Obstacle {
                 "{name} has a cluster or data already; this node joins that cluster, and a new \
                  node then needs `starling ring join`"
             ),
+            Self::Count { found: 1, expected } => write!(
+                f,
+                "the seeds lead to 1 node, and cluster.expect is {expected}"
+            ),
             Self::Count { found, expected } => write!(
                 f,
                 "the seeds lead to {found} nodes, and cluster.expect is {expected}"
