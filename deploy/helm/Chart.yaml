@@ -1,5 +1,5 @@
 apiVersion: v2
 name: starling
 description: A leaderless key-value store with CRDTs
-version: 0.7.0
-appVersion: 0.7.0
+version: 0.8.0
+appVersion: 0.8.0

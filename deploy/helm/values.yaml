@@ -1,5 +1,5 @@
 # The image of deploy/Containerfile, in a registry of yours.
-image: starling:0.7.0
+image: starling:0.8.0
 # For all pods, such as [{name: registry}].
 imagePullSecrets: []
 # The nodes form a cluster when so many answer. Further ones need `starling ring join`.
