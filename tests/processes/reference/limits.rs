@@ -325,7 +325,7 @@ fn nodes() -> Vec<Row> {
         (
             "event log, while an owner is down",
             format!("{} of the disk", String::from(config.limits.event_log)),
-            "That owner [copies whole vnodes](../guarantees.md#an-owner-that-stays-down). \
+            "That owner [copies whole vnodes](../troubleshoot.md#a-node-stays-away). \
              `limits.event_log`",
         ),
         (
@@ -418,7 +418,7 @@ const RECORDS: &str = "
 ## Which writes keep a record
 
 Owners recognise a retry by a record of its write. A record takes about 150 bytes for 30 to 40 \
-minutes, and longer [while an owner is down](../guarantees.md#an-owner-that-stays-down). Most \
+minutes, and longer [while an owner is down](../troubleshoot.md#a-node-stays-away). Most \
 records are freed within seconds, when the client reports that it will not retry. These writes \
 keep theirs:
 
@@ -450,7 +450,7 @@ const UNLIMITED: &str = "
 ## What has no limit
 
 - Adds to bounded counters stay in the event log \
-[while an owner is down](../guarantees.md#an-owner-that-stays-down).
+[while an owner is down](../troubleshoot.md#a-node-stays-away).
 - Each start of a node adds about 20 bytes to the clock of each partition that it then writes \
 to. These entries are never removed, but requests carry only the last few. While an owner is \
 down, they carry all that were added since.
