@@ -84,6 +84,19 @@ async fn overwrites_leave_one_random_value_and_only_a_seed_repeats_the_keys() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn updates_replace_the_values_of_an_earlier_run() -> anyhow::Result<()> {
+    let cluster = Cluster::start(in_memory()).await?;
+    let mut exports = Vec::new();
+    for _ in 0..2 {
+        let line = "bench --workload update --bucket b --prefix k --keys 8 --count 40";
+        cluster.run_line(line).await?.expect(0, &["update"])?;
+        exports.push(cluster.run_line("export b").await?.out);
+    }
+    ensure!(exports[0] != exports[1] && exports[1].lines().count() == 8);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_benchmark_refuses_values_that_nodes_do_not_accept() -> anyhow::Result<()> {
     let cluster = Cluster::start(in_memory()).await?;
     let line = |size| format!("bench --workload put --keys 1 --count 1 --value-size {size}");

@@ -48,6 +48,7 @@ impl OperationRunner<'_> {
             }),
             Workload::Put
             | Workload::Overwrite
+            | Workload::Update
             | Workload::Get
             | Workload::Mixed
             | Workload::Counter
@@ -122,6 +123,7 @@ impl OperationRunner<'_> {
                 let value = self.benchmark.values.draw();
                 self.send(self.bucket.put(key, value)).await
             }
+            Workload::Update => self.update(key).await,
             Workload::Queue => self.work(key).await,
             Workload::Watch => self.put_watched(key, context).await,
             Workload::Put
@@ -212,6 +214,7 @@ impl OperationRunner<'_> {
             }
             Workload::Put
             | Workload::Overwrite
+            | Workload::Update
             | Workload::Get
             | Workload::Mixed
             | Workload::Counter
@@ -239,6 +242,22 @@ impl OperationRunner<'_> {
             elements: to.saturating_sub(from),
             ..OperationResult::default()
         })
+    }
+
+    async fn update(&self, key: String) -> Result<OperationResult, Error> {
+        let value = self.benchmark.values.draw();
+        let mut update = self.bucket.update(key, move |_| value.clone());
+        if let Some(r) = self.benchmark.r {
+            update = update.r(r);
+        }
+        if let Some(w) = self.benchmark.w {
+            update = update.w(w);
+        }
+        if let Some(durability) = self.benchmark.durability {
+            update = update.durability(durability);
+        }
+        update.await?;
+        Ok(OperationResult::default())
     }
 
     async fn contains(&mut self, key: String) -> Result<OperationResult, Error> {

@@ -13,6 +13,8 @@ pub(super) enum Workload {
     Put,
     /// Replace values that exist, without contexts, in a bucket with `--siblings latest`.
     Overwrite,
+    /// Read a value, and replace it if it is unchanged. A conflict repeats both steps.
+    Update,
     /// Read values.
     Get,
     /// Read and write values.
@@ -122,6 +124,7 @@ impl Workload {
             Self::StrongPut | Self::StrongGet | Self::Lock => return BucketKind::Strong,
             Self::Put
             | Self::Overwrite
+            | Self::Update
             | Self::Get
             | Self::Mixed
             | Self::Scan
@@ -157,7 +160,9 @@ impl Workload {
             | Self::StrongPut
             | Self::StrongGet => ("get", "put"),
             Self::Find | Self::FindPage | Self::FindQueue => ("find", "write"),
-            Self::DocumentGet | Self::DocumentUpdate | Self::IndexedUpdate => ("get", "update"),
+            Self::Update | Self::DocumentGet | Self::DocumentUpdate | Self::IndexedUpdate => {
+                ("get", "update")
+            }
             Self::OrderCreate | Self::OrderGet => ("get", "create"),
             Self::Lock => ("holder", "lock"),
             Self::Watch => ("get", "watch"),
@@ -203,6 +208,7 @@ impl Workload {
             Self::Mixed | Self::Queue => percentile < reads,
             Self::Put
             | Self::Overwrite
+            | Self::Update
             | Self::Counter
             | Self::RateLimit
             | Self::SetAdd
@@ -247,6 +253,7 @@ impl Workload {
             },
             Self::Put
             | Self::Overwrite
+            | Self::Update
             | Self::Get
             | Self::Mixed
             | Self::Counter
@@ -279,6 +286,7 @@ impl Workload {
         matches!(
             self,
             Self::Overwrite
+                | Self::Update
                 | Self::Get
                 | Self::Mixed
                 | Self::StrongGet
