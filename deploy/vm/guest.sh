@@ -112,8 +112,10 @@ check_services() {
     systemctl start starling-backup
     export STARLING_BACKUP_KEY_FILE=$cluster/backup.key
     starling backup verify /srv/backups --read
-    starling backup create /srv/backups 2>&1 | grep 'belongs to another user' ||
-        fail "root has taken a backup in the unit's repository without a warning"
+    if reply=$(starling backup create /srv/backups 2>&1); then
+        fail "root has taken a backup in the unit's repository"
+    fi
+    [[ $reply = *'belongs to another user'* ]] || fail "root's backup has failed with: $reply"
     say "the gateway and the Redis front answer, and the backup unit takes a backup"
 }
 
