@@ -160,7 +160,7 @@ impl EntryPage {
         Ok(match self.form {
             EntryForm::Contents => {
                 let contents = changes(query, rows)?;
-                // No change creates a bounded counter at 0, but the key exists.
+                // A sold-out bounded counter has no contents, but an export must list it.
                 let is_sold_out = || {
                     let visible = visible_rows(query.now_ms, rows.iter());
                     query.kind == Kind::BoundedCounter
