@@ -13,7 +13,7 @@ keys=200000
 
 # Lookups, bytes written, bytes compacted. Lower them after a gain; explain a rise in its commit.
 # Counters cause so few compactions that their bytes differ by a factor of two between runs.
-declare -A recorded=([overwrite]='7.5 990 1250' [get]='1.7 0 0' [counter]='0 750')
+declare -A recorded=([overwrite]='7.5 990 1250' [get]='1.0 0 0' [counter]='0 750')
 
 mkdir -p target
 work=$(mktemp -d target/storage.XXXXXX)
@@ -55,15 +55,19 @@ bench() {
 
 status=0
 check() {
-    local workload=$1 before
+    local workload=$1 before after began
     before=$(totals)
+    began=$SECONDS
     bench --workload "$@" --no-load --count "$keys"
-    echo "$before $(totals) ${recorded[$workload]}" | awk -v name="$workload" -v count="$keys" '{
+    after=$(totals)
+    echo "$before $after ${recorded[$workload]}" |
+        awk -v name="$workload" -v count="$keys" -v seconds=$((SECONDS - began)) '{
         split("lookups,bytes written,bytes compacted", measures, ",")
         for (at = 1; at <= NF - 6; at++) {
             each = ($(at + 3) - $at) / count
-            # Background work adds a little to counts that would otherwise be zero.
-            grown = each > 1.25 * $(at + 6) + (at == 1 ? 0.1 : 20)
+            # Background work adds to counts that would otherwise be zero. Most of its lookups trim
+            # the logs of awake vnodes, so they depend on time and not on the number of operations.
+            grown = each > 1.25 * $(at + 6) + (at == 1 ? 1000 * seconds / count : 20)
             printf "%s: %.1f %s; %s are recorded%s\n", name, each, measures[at], $(at + 6),
                 grown ? ", so that is over a quarter more" : ""
             failed += grown
