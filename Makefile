@@ -191,7 +191,7 @@ quick-real:
 tested-node: setup
 	$(call step,build of the node,cargo build $(TESTED) --bin starling)
 
-chaos reference $(RELEASES:%=upgrade-from-%): export STARLING_BINARY ?= $(abspath $(DEBUG))
+chaos gateway redis reference $(RELEASES:%=upgrade-from-%): export STARLING_BINARY ?= $(abspath $(DEBUG))
 
 long-build: setup
 	$(call step,build of the long tests,deploy/test_binaries.sh long build $(TESTED) $(LONG_TESTS) \
@@ -250,11 +250,11 @@ crates: setup ## Packages each crate and compiles it from its package alone.
 chart: test-programs ## Checks the Helm chart against the schemas of Kubernetes.
 	$(call step,chart,deploy/check_chart.sh)
 
-gateway: setup test-programs ## Tests the gateway behind nginx, with a browser and a generated client.
-	$(call step,gateway,deploy/check_gateway.sh)
+gateway: tested-node test-programs ## Tests the gateway behind nginx, with a browser and a generated client.
+	$(call step,gateway,deploy/check_gateway.sh $(TESTED))
 
-redis: setup ## Runs the Redis libraries of six languages against the front.
-	$(call step,Redis libraries,deploy/check_redis.sh)
+redis: tested-node ## Runs the Redis libraries of six languages against the front.
+	$(call step,Redis libraries,deploy/check_redis.sh $(TESTED))
 
 instructions: ## Fails if an operation takes 5 % more instructions than recorded.
 	$(call step,instructions,deploy/setup.sh optimised deploy/check_instructions.sh)

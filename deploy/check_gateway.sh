@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Tests two gateways behind nginx, with a browser and with a generated Python client. The pictures
 # of the dashboard are left in target/tmp/screenshots.
+#
+#   deploy/check_gateway.sh CARGO_OPTIONS...
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -16,5 +18,4 @@ if [ ! -x "$cache/python-client/bin/mypy" ]; then
     "$cache/python-client/bin/pip" install --quiet openapi-python-client mypy
 fi
 
-cargo build --workspace --locked --profile test --bin starling
-cargo test --workspace --locked --profile test --test processes gateway::proxy -- --ignored
+cargo test "$@" --test processes gateway::proxy -- --ignored
