@@ -144,7 +144,8 @@ def orders(client: AuthenticatedClient) -> str:
     """Two keys of one customer are written together, and three are read in one request."""
     ok(create_bucket.sync("shop-orders", client=client, body=NewBucket(kind=BucketKind.REGISTER)))
     new = {"1": "two books", "3": "a lamp"}
-    batch = Batch([BatchKey([Change(Operation.PUT, value=new[sort])], sort) for sort in new])
+    puts = [BatchKey(sort=sort, changes=[Change(Operation.PUT, value=new[sort])]) for sort in new]
+    batch = Batch(puts)
     ok(change_keys.sync("shop-orders", RUN, client=client, body=batch, idempotency_key="checkout"))
     wanted = WantedKeys([WantedKey(RUN, sort) for sort in "123"])
     entries = ok(read_keys.sync("shop-orders", client=client, body=wanted)).entries
