@@ -121,8 +121,9 @@ pub async fn run_lines(connect: &str, block: &str, directory: &Path) -> anyhow::
 
 pub fn succeeded(script: &str, output: Output) -> anyhow::Result<String> {
     let errors = String::from_utf8_lossy(&output.stderr);
+    let printed = String::from_utf8_lossy(&output.stdout);
     let status = output.status;
-    ensure!(status.success(), "{script}: {status}: {errors}");
+    ensure!(status.success(), "{script}: {status}: {errors}{printed}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
